@@ -29,6 +29,7 @@ struct known {
   struct roster roster;
   bool roster_changed; /* since the last save; `changed` is then set too */
   bool changed;        /* a node was added or changed since the last save */
+  uint64_t version;    /* rises when `changed` is cleared, and with a change that does not set it */
   bool moved;          /* a last-seen time changed since the last save */
   uint64_t saved_ns;   /* 0 if the list was not saved since open */
   uint64_t unsure_ns;  /* when a directory with an incomplete list was opened; 0 if the list is complete */
@@ -334,6 +335,15 @@ void known_roster_with_data(dw_engine *e, struct roster *out) {
   copy_roster(e, false, out);
 }
 
+bool known_roster_may_differ(dw_engine *e, uint64_t *version) {
+  struct known *k = e->known;
+  pthread_mutex_lock(&k->mu);
+  const bool differs = k->changed || k->version != *version;
+  *version = k->version;
+  pthread_mutex_unlock(&k->mu);
+  return differs;
+}
+
 void known_roster_inherit(dw_engine *e, const struct roster_node *n) {
   struct known *k = e->known;
   if (!n->id || n->id == e->node.node_id) return;
@@ -355,7 +365,7 @@ void known_roster_set(dw_engine *e, uint64_t node_id, const char *address, bool 
 void known_roster_import(dw_engine *e, const struct roster *from) {
   pthread_mutex_lock(&e->known->mu);
   for (const struct roster_node *n = from->node; n < from->node + from->count; n++)
-    if (n->id != e->node.node_id) (void)roster_add(&e->known->roster, n);
+    if (n->id != e->node.node_id) e->known->version += roster_add(&e->known->roster, n);
   pthread_mutex_unlock(&e->known->mu);
 }
 
@@ -445,6 +455,7 @@ static void save_if_due(dw_engine *e, bool at_once) {
   if (copy) {
     *copy = k->list;
     copy->unsure = k->unsure_ns != 0;
+    k->version += k->changed;
     k->changed = k->moved = k->roster_changed = false;
     k->saved_ns = now;
   }

@@ -35,6 +35,8 @@ void known_roster_set(dw_engine *, uint64_t node_id, const char *address, bool f
 void known_roster_import(dw_engine *, const struct roster *);
 /* Like known_roster, but without the peers that have only answered a query. */
 void known_roster_with_data(dw_engine *, struct roster *out);
+/* Returns false if the roster has the same nodes as at the last call with this *version, which begins as 0. */
+bool known_roster_may_differ(dw_engine *, uint64_t *version);
 /* Adds and saves a node that this one has only heard of. What it knows itself stays, so nothing undoes a `forget`. */
 void known_roster_inherit(dw_engine *, const struct roster_node *);
 

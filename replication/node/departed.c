@@ -37,6 +37,10 @@ void departed_tell_all(struct node *n, bool members_changed) {
   transport_pump_again(n->t);
 }
 
+void departed_tick(struct node *n) {
+  if (n->peers && known_roster_may_differ(n->e, &n->roster_version)) departed_tell_all(n, false);
+}
+
 void departed_tell(struct peer *p) {
   departed_tell_all(p->n, false); /* a follower keeps what it hears first, so that must be current */
   tell(p);

@@ -8,6 +8,7 @@
 void departed_heard(struct node *, const struct roster *);
 /* Sends the members and the departed nodes to all followers, if the members have changed or more nodes have left. */
 void departed_tell_all(struct node *, bool members_changed);
+void departed_tick(struct node *); /* the same if the roster has changed */
 void departed_tell(struct peer *); /* the same for a new connection */
 
 #endif

@@ -158,7 +158,7 @@ void members_pump(struct node *n, bool tick) {
   if (n->members.self.role != role) formats_pump(n); /* a new primary's followers must not get its earlier flags */
   const bool new_record = n->membership.listed_views != n->membership.views;
   if (!n->members_changed && !new_record && n->members.self.role == role) {
-    if (tick && n->peers) departed_tell_all(n, false);
+    if (tick) departed_tick(n);
     return;
   }
   n->members_changed = false;

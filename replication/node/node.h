@@ -278,6 +278,7 @@ struct node {
   unsigned sent_count;
   uint32_t bootstraps;
   struct roster departed; /* what the followers are told (departed.h) */
+  uint64_t roster_version; /* at the last departed_tick */
   struct members members;
   bool members_changed;  /* somebody came, went or said something */
   uint64_t told_epoch;   /* of the log of who told us the members */
