@@ -56,7 +56,7 @@ static void members(struct seen *x) {
           !strpbrk(m.member[i].client, " \r\n"));
     CHECK(strlen(m.member[i].region) < MSG_REGION_BYTES && printable((uint8_t *)m.member[i].region, MSG_REGION_BYTES));
   }
-  CHECK(msg_put_members(&x->again, &x->s, &m) == DW_OK);
+  CHECK(msg_put_members(&x->again, &x->s, &m, NULL, NULL) == DW_OK);
   f.h.body_len = (uint32_t)x->again.len - MSG_HEADER_BYTES;
   for (uint32_t i = 0; i < m.count && x->s.version < MSG_VERSION_GROWS; i++)
     m.member[i].formats = (struct msg_formats){0};

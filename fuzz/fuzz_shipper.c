@@ -5,6 +5,7 @@
  * are never above what was sent on this connection and never fall; no more than the promised output piles up; a probe
  * is answered with what it asked; a checkpoint is sent exactly as wanted; after CLOSE nothing happens any more. Input:
  * 1 byte of choices; steps: 1 byte says which, arguments follow. */
+#include "engine/role/roster.h"
 #include "fuzz/support/fuzz.h"
 #include "tests/support/models/repl_sim.h"
 
@@ -471,7 +472,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
                                .peer = "fuzz"};
   CHECK(shipper_create(&cfg, &t.log.end, t.commit, t.now, &t.ship) == DW_OK);
   static const struct msg_members all = {.count = 1, .member = {{.node_id = NODE, .client = "127.0.0.1:6379"}}};
-  shipper_members(t.ship, &all, t.now);
+  static struct roster departed;
+  departed.count = how & 16 ? ROSTER_MAX : (uint32_t)how >> 5; /* a full roster needs several messages */
+  for (uint32_t i = 0; i < departed.count; i++)
+    departed.node[i] = (struct roster_node){.id = 100 + i, .forgotten = i % 2, .address = "127.0.0.1:7400"};
+  shipper_members(t.ship, &all, &departed, t.now);
   shipper_pack_rate(t.ship, how & 4 ? 0 : how & 8 ? 20000 : 1u << 30);
   for (unsigned i = 0; feed_left(&f) && !t.closed && i < 200; i++) step(&t, &f);
   drain(&t, SIZE_MAX);

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "engine/role/roster.h"
 #include "engine/role/diverged.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/membership/member_record.h"
@@ -319,7 +320,7 @@ static void one_message(unsigned type, struct buf *b, const struct msg_sender *s
     struct msg_members all = {.count = 2};
     all.member[0] = (struct msg_member){.node_id = 7, .role = DW_PRIMARY, .priority = 100, .client = "10.0.0.7:6379"};
     all.member[1] = (struct msg_member){.node_id = 8, .role = DW_FOLLOWER, .listen = ":7400", .region = "eu"};
-    rc = msg_put_members(b, s, &all);
+    rc = msg_put_members(b, s, &all, NULL, NULL);
     break;
   }
   case MSG_NEWS: rc = msg_put_news(b, s, &(struct msg_news){id.b, sizeof id.b}); break;
@@ -375,15 +376,19 @@ static void longer_messages(void) {
   CHECK(msg_put_heartbeat(&b, &s, &(struct msg_heartbeat){.formats = formats}) == DW_OK);
   CHECK(msg_put_probe(&b, &s, &(struct msg_probe){.id = 1, .mono_ns = 2, .wall_ns = 3}) == DW_OK);
   CHECK(msg_put_probe_answer(&b, &s, &(struct msg_probe_answer){.id = 1, .mono_ns = 2, .clock = {7, 3, 4}}) == DW_OK);
-  CHECK(msg_put_members(&b, &s, &all) == DW_OK);
+  CHECK(msg_put_members(&b, &s, &all, NULL, NULL) == DW_OK);
   CHECK(msg_put(&b, &s, MSG_ACK, "0123456789abcdef0123456789abcdef, and more", 42) == DW_OK);
   seed("message", "version-3", &b);
   all.member[0].formats =
       (struct msg_formats){.reads = 3, .holds = 3, .lowest = 3, .features = 0x300, .shared_features = 0x100};
   b.len = 1;
   CHECK(msg_put_heartbeat(&b, &s, &(struct msg_heartbeat){.formats = all.member[0].formats}) == DW_OK);
-  CHECK(msg_put_members(&b, &s, &all) == DW_OK);
+  CHECK(msg_put_members(&b, &s, &all, NULL, NULL) == DW_OK);
   seed("message", "features", &b);
+  static const struct roster departed = {2, {{.id = 8, .address = "h:1"}, {.id = 9, .address = "not\nan address"}}};
+  b.len = 1;
+  CHECK(msg_put_members(&b, &s, &all, &departed, &(uint32_t){0}) == DW_OK);
+  seed("message", "departed", &b);
   buf_free(&b);
 }
 

@@ -24,7 +24,7 @@ static bool refresh(struct node *n) {
 }
 
 static void tell(struct peer *p) {
-  shipper_members_and_departed(p->ship, &p->n->members.list, &p->n->departed, node_now(p->n));
+  shipper_members(p->ship, &p->n->members.list, &p->n->departed, node_now(p->n));
 }
 
 void departed_tell_all(struct node *n, bool members_changed) {

@@ -425,7 +425,11 @@ int msg_put_ckpt_done(struct buf *, const struct msg_sender *, const struct hash
 int msg_put_ckpt_ack(struct buf *, const struct msg_sender *, const struct msg_ckpt_ack *);
 int msg_put_ckpt_installed(struct buf *, const struct msg_sender *, const struct hash128 *id);
 int msg_put_fetch(struct buf *, const struct msg_sender *, const struct msg_fetch *);
-int msg_put_members(struct buf *, const struct msg_sender *, const struct msg_members *);
+/* Appends as many departed nodes (message_departed.h) from index *next on as older releases leave room for, and
+ * advances *next by at least one if any are left. `departed` and `next` may both be NULL. */
+struct roster;
+int msg_put_members(struct buf *, const struct msg_sender *, const struct msg_members *, const struct roster *departed,
+                    uint32_t *next);
 int msg_put_news(struct buf *, const struct msg_sender *, const struct msg_news *);
 int msg_put_news_taken(struct buf *, const struct msg_sender *, uint64_t bytes);
 int msg_put_fence(struct buf *, const struct msg_sender *, const struct msg_fence *);

@@ -6,10 +6,6 @@
 #include "engine/role/roster.h"
 #include "replication/protocol/message.h"
 
-/* Like msg_put_members, and appends as many nodes from index *next on as older releases leave room for. Advances *next
- * by at least one if any are left. `departed` may be NULL. */
-int msg_put_members_and_departed(struct buf *, const struct msg_sender *, const struct msg_members *,
-                                 const struct roster *departed, uint32_t *next);
 /* Adds the section's nodes to `into`, if there is a valid one. msg_get_members must have accepted the frame. */
 void msg_get_departed(const struct frame *, struct roster *into);
 

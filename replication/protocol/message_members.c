@@ -135,12 +135,8 @@ static int put_departed(uint8_t body[MEMBERS_MAX_BYTES], size_t *n, const struct
   return rc;
 }
 
-int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_members *m) {
-  return msg_put_members_and_departed(b, s, m, NULL, NULL);
-}
-
-int msg_put_members_and_departed(struct buf *b, const struct msg_sender *s, const struct msg_members *m,
-                                 const struct roster *departed, uint32_t *next) {
+int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_members *m,
+                    const struct roster *departed, uint32_t *next) {
   uint8_t p[MEMBERS_MAX_BYTES] = {0};
   int rc = DW_OK;
   size_t n = 8 + m->count * MSG_MEMBER_BYTES;

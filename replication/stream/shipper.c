@@ -244,12 +244,7 @@ void shipper_commit(struct shipper *s, dw_lsn commit_lsn, uint64_t now_ns) {
   advance(s);
 }
 
-void shipper_members(struct shipper *s, const struct msg_members *m, uint64_t now_ns) {
-  shipper_members_and_departed(s, m, NULL, now_ns);
-}
-
-void shipper_members_and_departed(struct shipper *s, const struct msg_members *m, const struct roster *departed,
-                                  uint64_t now_ns) {
+void shipper_members(struct shipper *s, const struct msg_members *m, const struct roster *departed, uint64_t now_ns) {
   ship_clock(s, now_ns);
   s->members = m;
   s->departed = departed;

@@ -145,11 +145,8 @@ void shipper_tick(struct shipper *, uint64_t now_ns);
 void shipper_log_grew(struct shipper *, const struct wal_pos *tail, uint64_t now_ns);
 void shipper_commit(struct shipper *, dw_lsn commit_lsn, uint64_t now_ns);
 /* Who is in the cluster, now or anew: told to a peer that takes MEMBERS. Borrowed for the shipper's life; call again
- * whenever it has changed. */
-void shipper_members(struct shipper *, const struct msg_members *, uint64_t now_ns);
-/* The same, with the nodes that have left (message_departed.h), which are borrowed too. */
-struct roster;
-void shipper_members_and_departed(struct shipper *, const struct msg_members *, const struct roster *, uint64_t now_ns);
+ * whenever it has changed. The same holds for the nodes that have left (message_departed.h), which may be NULL. */
+void shipper_members(struct shipper *, const struct msg_members *, const struct roster *departed, uint64_t now_ns);
 /* Something was published: copied for a peer that streams and takes NEWS, and sent from the next tick on. False: dropped,
  * since too much waits for it. */
 bool shipper_news(struct shipper *, const struct pubsub_item *);

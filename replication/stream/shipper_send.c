@@ -4,8 +4,8 @@
  */
 #include <stdio.h>
 
+#include "engine/role/roster.h"
 #include "replication/protocol/pubsub_sharded.h"
-#include "replication/protocol/message_departed.h"
 #include "replication/stream/shipper_internal.h"
 
 typedef unsigned long long ull;
@@ -178,7 +178,7 @@ void ship_tell_members(struct shipper *s) {
   struct msg_members m = *s->members;
   for (uint32_t i = 0; i < m.count && !s->hello.member.settings.mode; i++)
     m.member[i].settings = (struct node_settings){0};
-  const int rc = msg_put_members_and_departed(&b, &s->me, &m, s->departed, &s->departed_sent);
+  const int rc = msg_put_members(&b, &s->me, &m, s->departed, &s->departed_sent);
   s->members_due = s->departed && s->departed_sent < s->departed->count;
   if (rc)
     ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for an outgoing replication message");

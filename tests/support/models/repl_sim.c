@@ -288,7 +288,7 @@ static void connect_up(struct sim_node *n) {
     receiver_connect_failed(n->recv, "hung up", n->sim->now);
     return;
   }
-  if (s->members.count) shipper_members(l->ship, &s->members, s->sim->now);
+  if (s->members.count) shipper_members(l->ship, &s->members, NULL, s->sim->now);
   shipper_pack_rate(l->ship, s->sim->pack_rate);
   struct receiver_position p = position(n);
   receiver_connected(n->recv, &p, n->sim->now);

@@ -63,7 +63,7 @@ static int forged(const uint8_t *body, size_t n, struct msg_members *out) {
 START_TEST(the_bytes_of_members_are_the_documented_ones) {
   struct buf b = {0};
   struct msg_members m = three(), got;
-  ck_assert_int_eq(msg_put_members(&b, &me, &m), DW_OK);
+  ck_assert_int_eq(msg_put_members(&b, &me, &m, NULL, NULL), DW_OK);
   ck_assert_uint_eq(b.len, MSG_HEADER_BYTES + 8 + 3 * 176);
   ck_assert_mem_eq(b.data, "DWM1\1\0\x16\0\x18\2\0\0\0\0\0\0\x09\0\0\0\0\0\0\0M\0\0\0\0\0\0\0", 32);
   const uint8_t *p = b.data + MSG_HEADER_BYTES;
@@ -235,7 +235,7 @@ END_TEST
 START_TEST(a_list_that_is_none_is_refused) {
   struct buf b = {0};
   struct msg_members m = three(), got;
-  ck_assert_int_eq(msg_put_members(&b, &me, &m), DW_OK);
+  ck_assert_int_eq(msg_put_members(&b, &me, &m, NULL, NULL), DW_OK);
   uint8_t *body = b.data + MSG_HEADER_BYTES;
   const size_t n = b.len - MSG_HEADER_BYTES;
   ck_assert_int_eq(forged(body, n, &got), DW_OK);
@@ -416,7 +416,7 @@ START_TEST(a_follower_hears_the_list_at_once_and_whenever_it_changes) {
   ck_assert_str_eq(shipper_hello(f->link.ship)->member.region, "test");
   p->members.count = 1;
   memset(&p->members.member[1], 0, 2 * sizeof *p->members.member);
-  shipper_members(f->link.ship, &p->members, sim.now);
+  shipper_members(f->link.ship, &p->members, NULL, sim.now);
   sim_pass(&sim, 1);
   ck_assert_mem_eq(&f->members, &p->members, sizeof p->members);
   ck_assert_uint_eq(f->closes, 0);
@@ -438,7 +438,7 @@ START_TEST(an_older_follower_is_told_nothing) {
   struct msg_members m = three();
   for (int old = 1; old >= 0; old--) {
     ck_assert_int_eq(shipper_create(&cfg, &tail, 0, 1, &s), DW_OK);
-    shipper_members(s, &m, 1);
+    shipper_members(s, &m, NULL, 1);
     struct msg_hello h = {.version_min = 1,
                           .version_max = 1,
                           .role = DW_FOLLOWER,
@@ -480,7 +480,7 @@ static void send_name(const char *name, const char *expected) {
   sent.count = MSG_MEMBERS_MAX;
   for (uint32_t i = 0; i < sent.count; i++) sent.member[i] = member(i + 1, DW_FOLLOWER, "h:1");
   snprintf(sent.member[0].name, DW_NAME_BYTES, "%s", name);
-  ck_assert_int_eq(msg_put_members(&b, &sender, &sent), DW_OK);
+  ck_assert_int_eq(msg_put_members(&b, &sender, &sent, NULL, NULL), DW_OK);
   struct frame f = {.body = b.data + MSG_HEADER_BYTES};
   ck_assert_int_eq(frame_header_decode(b.data, &f.h), DW_OK);
   ck_assert(msg_bounds(MSG_MEMBERS, &min, &max) && f.h.body_len <= max);
@@ -518,7 +518,7 @@ START_TEST(a_full_roster_travels_in_parts_that_older_releases_accept) {
   for (uint64_t id = 100; id < 100 + ROSTER_MAX; id++) roster_set(&departed, id, id == 100 ? "a b" : "h:2", id % 2, id);
   while (next < departed.count) {
     struct buf b = {0};
-    ck_assert_int_eq(msg_put_members_and_departed(&b, &sender, &sent, &departed, &next), DW_OK);
+    ck_assert_int_eq(msg_put_members(&b, &sender, &sent, &departed, &next), DW_OK);
     struct frame f = {.body = b.data + MSG_HEADER_BYTES};
     ck_assert(frame_header_decode(b.data, &f.h) == DW_OK && f.h.body_len <= max && msg_get_members(&f, &got) == DW_OK);
     f.h.body_len--;

@@ -246,7 +246,7 @@ static void encode_version_3(struct buf *b) {
   all.member[0] =
       (struct msg_member){.node_id = 8, .role = DW_PRIMARY, .formats = {.reads = 2, .holds = 2, .lowest = 2}};
   all.member[1] = (struct msg_member){.node_id = NODE_ID, .role = DW_FOLLOWER, .formats = stated_formats};
-  must(msg_put_members(b, &me, &all));
+  must(msg_put_members(b, &me, &all, NULL, NULL));
   struct ckpt_manifest m = {.id = {{9, 8, 7}}, .pos = pos, .format = 2};
   must(ckpt_manifest_add(&m, "CURRENT", 16));
   must(msg_put_ckpt_manifest(b, &me, &m));
@@ -278,7 +278,7 @@ static void encode_features(struct buf *b) {
   struct msg_members all = {.count = 2};
   all.member[0] = (struct msg_member){.node_id = 8, .role = DW_PRIMARY, .formats = stated_formats, .name = "old"};
   all.member[1] = (struct msg_member){.node_id = NODE_ID, .role = DW_FOLLOWER, .formats = stated_features};
-  must(msg_put_members(b, &me, &all));
+  must(msg_put_members(b, &me, &all, NULL, NULL));
   struct ckpt_manifest m = {.id = {{9, 8, 7}}, .format = 3, .features = BLOCK_FEATURE_MEMBERSHIP};
   must(ckpt_manifest_add(&m, "CURRENT", 16));
   must(msg_put_ckpt_manifest(b, &me, &m));

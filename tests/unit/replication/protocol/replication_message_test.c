@@ -160,7 +160,7 @@ static void later_messages(struct buf *b) {
   if (newest) ask.formats = told.formats = all.member[0].formats = all.member[1].formats = formats_;
   ck_assert_int_eq(msg_put_fence(b, &me, &ask), DW_OK);
   ck_assert_int_eq(msg_put_fenced(b, &me, &told), DW_OK);
-  ck_assert_int_eq(msg_put_members(b, &me, &all), DW_OK);
+  ck_assert_int_eq(msg_put_members(b, &me, &all, NULL, NULL), DW_OK);
   ck_assert_int_eq(msg_put_news(b, &me, &(struct msg_news){(const uint8_t *)"piece", 5}), DW_OK);
   ck_assert_int_eq(msg_put_news_taken(b, &me, 5), DW_OK);
 }

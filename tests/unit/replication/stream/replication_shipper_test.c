@@ -410,11 +410,11 @@ START_TEST(members_are_not_told_behind_the_end_of_a_checkpoint) {
   h.member = (struct msg_member){.node_id = 2, .role = DW_FOLLOWER};
   msg_put_hello(&out, &peer, &h);
   ship_say();
-  shipper_members(ship, &members, now);
+  shipper_members(ship, &members, NULL, now);
   ck_assert_uint_gt(shipper_output_bytes(ship), 0);
   msg_put_ckpt_want(&out, &peer, &id, (const uint64_t[]){CKPT_HELD}, 1);
   ship_say();
-  shipper_members(ship, &members, now);
+  shipper_members(ship, &members, NULL, now);
   ck_assert_uint_eq(shipper_output_bytes(ship), 0);
   ck_assert_msg(!did_close, "%s", closed);
 }
