@@ -264,7 +264,7 @@ class Keys(Case):
         self.assertIsNone(db.feed().next(wait_ms=0))
         self.assertEqual([c.key for c in db.feed(flags=d.FEED_SNAPSHOT_ONLY) if c.kind == d.CHANGE_STRING], [b"other", b"user:1"])
         db.consumer_create("copy")
-        self.assertEqual(db.feed(consumer="copy").next().kind, d.CHANGE_SKIPPED)
+        self.assertEqual(db.feed(consumer="copy").next(wait_ms=0).kind, d.CHANGE_SKIPPED)
 
     def test_asyncio_writes(self):
         db = self.open()
