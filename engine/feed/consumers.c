@@ -16,6 +16,8 @@
 
 #define RECORD_BYTES 65u
 #define GAP_BYTES 8u
+#define COMMON_AT (RECORD_BYTES + GAP_BYTES)
+#define FULL_RECORD_BYTES (COMMON_AT + 16u)
 #define SUMMARY_BYTES 24u
 #define REMOVED_ENTRY_BYTES 16u
 #define MAX_REMOVED 256u
@@ -28,6 +30,7 @@ static const char summary_key[1], removed_key[2] = {0, 1};
 struct record {
   dw_consumer consumer;
   struct consumer_gap gap;
+  struct common_history common;
 };
 
 struct summary {
@@ -41,8 +44,7 @@ static int damaged(void) {
   return dw_fail(DW_CORRUPT, "the stored record of a feed consumer is damaged");
 }
 
-/* Returns the size. */
-static size_t encode_record(const struct record *r, uint8_t out[RECORD_BYTES + GAP_BYTES]) {
+static void encode_record(const struct record *r, uint8_t out[FULL_RECORD_BYTES]) {
   const dw_consumer *c = &r->consumer;
   out[0] = (uint8_t)((c->snapshot ? FLAG_SNAPSHOT : 0) | (r->gap.exists ? FLAG_GAP : 0) |
                      (r->gap.unknown_name ? FLAG_UNKNOWN_NAME : 0));
@@ -52,7 +54,8 @@ static size_t encode_record(const struct record *r, uint8_t out[RECORD_BYTES + G
   put_u64(out + 25, c->position.epoch);
   for (size_t i = 0; i < 4; i++) put_u64(out + 33 + 8 * i, c->position.history[i]);
   put_u64(out + RECORD_BYTES, r->gap.after);
-  return RECORD_BYTES + (r->gap.exists ? GAP_BYTES : 0);
+  put_u64(out + COMMON_AT, r->common.lsn);
+  put_u64(out + COMMON_AT + 8, r->common.nodes);
 }
 
 static int decode_record(void *record, const char *val, size_t n) {
@@ -63,6 +66,9 @@ static int decode_record(void *record, const char *val, size_t n) {
   if (r->gap.exists && n < RECORD_BYTES + GAP_BYTES) return damaged();
   r->gap.after = r->gap.exists ? get_u64(val + RECORD_BYTES) : 0;
   r->gap.unknown_name = (uint8_t)val[0] & FLAG_UNKNOWN_NAME;
+  r->common = (struct common_history){.lsn = UINT64_MAX};
+  if (n >= FULL_RECORD_BYTES)
+    r->common = (struct common_history){get_u64(val + COMMON_AT), get_u64(val + COMMON_AT + 8)};
   c->snapshot = (uint8_t)val[0] & FLAG_SNAPSHOT;
   c->retain_bytes = get_u64(val + 1);
   c->acknowledged_ms = get_u64(val + 9);
@@ -91,12 +97,14 @@ static int no_such_consumer(const char *name) {
 
 /* ---- reading --------------------------------------------------------------------------------------- */
 
-int consumer_find(dw_engine *e, const char *name, dw_consumer *out, struct consumer_gap *gap) {
+int consumer_find(dw_engine *e, const char *name, dw_consumer *out, struct consumer_gap *gap,
+                  struct common_history *common) {
   struct record r = {0};
   int rc = check_name(name);
   if (rc == DW_OK) rc = engine_look(e, NULL, NS_CONSUMERS, name, strlen(name), decode_record, &r);
   *out = r.consumer;
   *gap = r.gap;
+  *common = r.common;
   return rc == DW_NOT_FOUND ? no_such_consumer(name) : rc;
 }
 
@@ -218,7 +226,8 @@ struct consumer_write {
   const dw_position *position; /* NULL means now */
   dw_consumer consumer;        /* what to store */
   uint64_t epoch;              /* in which the position was checked; 0 if it was not */
-  bool misses_notice;          /* it is removed while its reader may still hold dropped commits */
+  struct common_history common;
+  bool misses_notice; /* it is removed while its reader may still hold dropped commits */
 };
 
 static int see_record(void *arg, const struct value_head *head, const char *val, size_t n) {
@@ -307,7 +316,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const size_t n = strlen(w->name);
   struct record r = {.consumer = w->consumer};
   dw_consumer *c = &r.consumer;
-  uint8_t record[RECORD_BYTES + GAP_BYTES];
+  uint8_t record[FULL_RECORD_BYTES];
   dw_lsn last_change = 0;
   if (w->action == CREATE && !out->tag) return write_view_require_format_2(v);
   int rc = write_view_get(v, NS_CONSUMERS, w->name, n, see_record, &r);
@@ -329,7 +338,10 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (w->action == REMOVE) return remove_consumer(w, v, &r, out);
   const bool starts_now = w->action == CREATE && !w->position && !c->snapshot;
   if (starts_now && (rc = find_gap(v, w->name, last_change, &r))) return rc;
-  return batch_put_in(out, NS_CONSUMERS, w->name, n, record, encode_record(&r, record));
+  /* The limit is for nodes that join later. */
+  r.common = (struct common_history){least(w->common.lsn, write_view_lsn(v)), w->common.nodes};
+  encode_record(&r, record);
+  return batch_put_in(out, NS_CONSUMERS, w->name, n, record, sizeof record);
 }
 
 /* On a follower, the write itself fails with the usual error. */
@@ -339,6 +351,7 @@ static int check_position(dw_engine *e, struct consumer_write *w) {
   int rc = w->position ? DW_OK : log_position_now(e, &w->consumer.position);
   if (w->position) w->consumer.position = *w->position;
   if (rc == DW_OK) rc = log_position_check(e, &w->consumer.position, &dropped, &w->epoch);
+  if (rc == DW_OK) rc = common_history_get(e, w->consumer.position.lsn, &w->common);
   if (rc == DW_TIMEOUT) w->epoch = 0;
   return rc == DW_TIMEOUT ? DW_OK : rc;
 }
@@ -346,10 +359,11 @@ static int check_position(dw_engine *e, struct consumer_write *w) {
 static bool has_failover_notice(dw_engine *e, const char *name) {
   dw_consumer c;
   struct consumer_gap gap;
+  struct common_history common;
   dw_lsn kept;
-  if (consumer_find(e, name, &c, &gap)) return false;
+  if (consumer_find(e, name, &c, &gap, &common)) return false;
   uint64_t epoch = consumer_known_epoch(&c.position, &gap);
-  return log_find_failover(e, &epoch, &kept);
+  return log_find_failover(e, &epoch, UINT64_MAX, &kept);
 }
 
 static int submit(const char *function, dw_engine *e, const dw_write_options *wo, struct consumer_write *w) {

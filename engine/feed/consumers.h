@@ -1,6 +1,7 @@
 /* Named consumers of the change feed. Their positions are records in NS_CONSUMERS, so every node has them.
  *
- *   name      -> flags:u8 retain_bytes:u64 acknowledged_ms:u64 lsn:u64 epoch:u64 history:u64{4} [gap_after:u64]
+ *   name      -> flags:u8 retain_bytes:u64 acknowledged_ms:u64 lsn:u64 epoch:u64 history:u64{4}
+ *                [gap_after:u64 [common_lsn:u64 common_nodes:u64]]
  *   0x00      -> count:u64 last_write:u64 before_writes:u64
  *   0x00 0x01 -> zero:u8{24} (name_hash:u64 lsn:u64)*
  *
@@ -16,6 +17,7 @@
 #define DW_ENGINE_FEED_CONSUMERS_H
 
 #include "dabbawal_feed.h"
+#include "engine/log_readers/common_history.h"
 #include "wal/wal.h"
 
 /* What a consumer that was created at the present may have missed, until its first acknowledgement. */
@@ -30,8 +32,9 @@ static inline uint64_t consumer_known_epoch(const dw_position *p, const struct c
   return gap->unknown_name ? 0 : p->epoch;
 }
 
-/* Reads a consumer's record from this node's store, without its lag. Errors: DW_NOT_FOUND, DW_INVALID (the name). */
-int consumer_find(dw_engine *, const char *name, dw_consumer *, struct consumer_gap *);
+/* Reads a consumer's record from this node's store, without its lag. The common history is that of its last
+ * acknowledgement. Errors: DW_NOT_FOUND, DW_INVALID (the name). */
+int consumer_find(dw_engine *, const char *name, dw_consumer *, struct consumer_gap *, struct common_history *);
 
 /* Returns true if the commit creates this consumer with a snapshot. `tag` is the cluster's value tag. */
 bool consumer_commit_requests_snapshot(const struct wal_commit *, uint64_t tag, const char *name);

@@ -43,6 +43,7 @@ struct dw_feed {
   struct consumer_gap gap;               /* is reported first */
   bool reports_failovers;
   uint64_t checked_epoch; /* the failovers up to it need no report */
+  dw_lsn common_lsn;      /* limits the report until the feed advances; see history_find_failover */
 
   struct snapshot_changes snapshot;
   struct commit_changes changes;
@@ -91,6 +92,7 @@ static int find_start(dw_feed *f, const dw_feed_options *o) {
   dw_engine *e = f->source.engine;
   dw_position *at = &f->source.at;
   dw_consumer consumer = {0};
+  struct common_history common;
   dw_dropped dropped;
   if (o->from) {
     f->changes.opened_lsn = engine_applied_point(e).lsn;
@@ -100,7 +102,8 @@ static int find_start(dw_feed *f, const dw_feed_options *o) {
   }
   int rc = read_consistent(e, &o->read);
   f->changes.opened_lsn = engine_applied_point(e).lsn;
-  if (rc == DW_OK && o->consumer) rc = consumer_find(e, o->consumer, &consumer, &f->gap);
+  if (rc == DW_OK && o->consumer) rc = consumer_find(e, o->consumer, &consumer, &f->gap, &common);
+  if (rc == DW_OK && o->consumer) rc = common_history_update(e, &common, &f->common_lsn);
   if (rc) return rc;
   if (o->consumer) memcpy(f->consumer, o->consumer, strlen(o->consumer)); /* consumer_find has checked its length */
   *at = consumer.position;
@@ -121,6 +124,7 @@ static int create(dw_engine *e, const dw_feed_options *o, dw_feed **out) {
   f->snapshot_only = o->flags & DW_FEED_SNAPSHOT_ONLY;
   f->progress_ns = (o->progress_ms ? o->progress_ms : DEFAULT_PROGRESS_MS) * MS;
   f->stage = BETWEEN_COMMITS;
+  f->common_lsn = UINT64_MAX;
   set_filter(f, o);
   int rc = erasure_filter_create(e, &f->filter.erasures);
   if (rc == DW_OK) rc = find_start(f, o);
@@ -188,6 +192,7 @@ static int report_notice(dw_feed *f, dw_change_kind kind, dw_lsn lsn) {
 static void update_position(dw_feed *f) {
   erasure_filter_extend_position(f->filter.erasures, &f->source.at);
   f->position = f->source.at;
+  f->common_lsn = UINT64_MAX;
 }
 
 static int next_in_snapshot(dw_feed *f) {
@@ -270,11 +275,11 @@ static int next_in_log(dw_feed *f, uint32_t wait_ms) {
     if (caught_up && now < deadline) wait_for_commits(f, now, least(deadline, report_ns));
     rc = commit_source_read(&f->source);
     has_read = true;
-    /* This follows the read, so that the report comes before any commit of the new primary. An epoch from before the
-     * position is found only for a consumer that may replace a dropped one, whose reader can rely on nothing. */
+    /* This follows the read, so that the report comes before any commit of the new primary. The feed does not go back,
+     * so a reader that would have to undo commits before the position needs a snapshot. */
     dw_lsn kept;
     if (f->reports_failovers && (rc == DW_OK || rc == DW_TIMEOUT) &&
-        log_find_failover(f->source.engine, &f->checked_epoch, &kept))
+        log_find_failover(f->source.engine, &f->checked_epoch, f->common_lsn, &kept))
       return report_notice(f, DW_CHANGE_FAILOVER, kept < f->position.lsn ? 0 : kept);
     if (rc == DW_OK) {
       f->read_ns = now_ns(f);

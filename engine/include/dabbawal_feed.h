@@ -54,7 +54,7 @@ typedef enum {
   DW_CHANGE_SNAPSHOT_END,    /* the snapshot is complete; `position` is where it was taken */
   /* A failover, or any start of the primary, kept the commits up to `lsn`. Undo any later ones that you received before
    * this change, or take a new snapshot. If `lsn` is 0, the consumer may replace one whose creation was dropped, or a
-   * forced promotion may have been undone, so take a new snapshot unless the reader is new. Only for a named consumer,
+   * promotion may have been undone, so take a new snapshot unless the reader is new. Only for a named consumer,
    * or with DW_FEED_FAILOVERS. */
   DW_CHANGE_FAILOVER,
   /* The consumer was removed at `lsn`, and created again at the present. The commits between are not delivered. If

@@ -121,10 +121,10 @@ int log_position_check(dw_engine *e, const dw_position *p, dw_dropped *dropped, 
   return rc;
 }
 
-bool log_find_failover(dw_engine *e, uint64_t *epoch, dw_lsn *kept) {
+bool log_find_failover(dw_engine *e, uint64_t *epoch, dw_lsn common, dw_lsn *kept) {
   engine_lock(e);
   const struct log_history history = history_of(e);
-  const bool found = history_find_failover(&history, epoch, kept);
+  const bool found = history_find_failover(&history, epoch, common, kept);
   engine_unlock(e);
   return found;
 }

@@ -32,7 +32,7 @@ void log_reader_unregister(dw_engine *, struct log_reader *);
 
 /* Returns the results of position_check. *epoch, unless it is NULL, gets the epoch that the log is in. */
 int log_position_check(dw_engine *, const dw_position *, dw_dropped *, uint64_t *epoch);
-bool log_find_failover(dw_engine *, uint64_t *epoch, dw_lsn *kept); /* see history_find_failover */
+bool log_find_failover(dw_engine *, uint64_t *epoch, dw_lsn common, dw_lsn *kept); /* see history_find_failover */
 /* Gets the applied position. Returns DW_STALE on a follower that has not joined a cluster. */
 int log_position_now(dw_engine *, dw_position *);
 int log_position_at(dw_engine *, dw_lsn, dw_position *); /* also DW_STALE if its epoch is forgotten */

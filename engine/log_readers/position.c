@@ -6,6 +6,7 @@
 
 #include "dabbawal_admin.h"
 #include "engine/core/engine.h"
+#include "wal/base/minmax.h"
 
 /* ---- text ------------------------------------------------------------------------------------------ */
 
@@ -176,15 +177,17 @@ static bool may_override_other_primary(const struct epoch_record *before, const 
 
 /* An epoch record does not say how far the old primary had got. Even a clean restart counts, because a disk that was
  * rolled back to a snapshot looks the same. */
-bool history_find_failover(const struct log_history *h, uint64_t *epoch, dw_lsn *kept) {
+bool history_find_failover(const struct log_history *h, uint64_t *epoch, dw_lsn common, dw_lsn *kept) {
   const uint64_t after = *epoch;
-  bool found = false, unknown = false;
+  dw_lsn limit = UINT64_MAX;
+  bool found = false;
   for (size_t i = h->count; i-- > 0 && h->epochs[i].epoch > after;) {
     const struct epoch_record *r = &h->epochs[i];
     if (r->epoch > *epoch) *epoch = r->epoch;
     if (r->reason == EPOCH_CREATED && !r->gap) continue;
-    unknown |= i && may_override_other_primary(r - 1, r);
-    *kept = unknown ? 0 : r->start.lsn;
+    if (r->reason != EPOCH_PROMOTED || r->gap) limit = least(limit, common);
+    if (i && may_override_other_primary(r - 1, r)) limit = 0;
+    *kept = least(r->start.lsn, limit);
     found = true;
   }
   return found;

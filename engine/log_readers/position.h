@@ -53,9 +53,9 @@ int position_at(const struct log_history *, dw_lsn lsn, dw_position *, dw_lsn *e
 int position_check(const struct log_history *, const dw_position *, dw_dropped *dropped);
 
 /* Finds the first epoch after *epoch that may have dropped commits, and sets *kept to the last LSN before it, or to
- * 0 if the reader may have seen another history. Returns false if there is none. In both cases, it advances *epoch to
- * the newest one. */
-bool history_find_failover(const struct log_history *, uint64_t *epoch, dw_lsn *kept);
+ * 0 if the reader may have seen another history. If such an epoch began without votes, *kept is at most `common`
+ * (common_history.h). Returns false if there is none. In both cases, it advances *epoch to the newest one. */
+bool history_find_failover(const struct log_history *, uint64_t *epoch, dw_lsn common, dw_lsn *kept);
 
 /* Moves past the next commit. `in_epoch` is any position from position_at in that commit's epoch. */
 void position_advance(dw_position *, const dw_position *in_epoch);

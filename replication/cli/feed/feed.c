@@ -7,6 +7,7 @@
 #include "replication/cli/cli.h"
 #include "replication/cli/export/change_json.h"
 #include "replication/cli/feed/cut_line.h"
+#include "replication/cli/feed/earlier_output.h"
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
@@ -34,6 +35,7 @@ struct session {
   dw_position position; /* the last one in the output, including `lines` */
   bool unacknowledged, ack_failing;
   bool has_earlier_run; /* it began at the consumer's position, so an earlier run may have printed later commits */
+  dw_position earlier;  /* the last one that such a run has left in the output file, or zero */
   uint64_t next_ack_ms, checked_ms;
   unsigned read_ms; /* how long a node may be silent during a read */
 
@@ -190,6 +192,16 @@ static int open_feed(struct session *s, struct feed_client *client) {
   return feed_client_open_feed(client, &o, patience_ms(s, HUNG_MS));
 }
 
+/* Prints a notice of its own if the node lacks commits that are in the file. A snapshot needs none. */
+static int check_earlier_run(struct session *s, const struct feed_client *client) {
+  dw_position start;
+  dw_lsn kept;
+  if (s->has_position || !s->earlier.epoch || feed_client_position(client, &start)) return DW_OK;
+  const int rc = earlier_output_check(s->nodes.at[s->node], &s->earlier, patience_ms(s, s->read_ms), &kept);
+  if (rc || kept == UINT64_MAX) return rc;
+  return take_change(s, &(dw_change){.kind = DW_CHANGE_FAILOVER, .lsn = kept < start.lsn ? 0 : kept});
+}
+
 static int read_node(struct session *s) {
   struct feed_client *client = NULL;
   s->advanced = false;
@@ -201,7 +213,8 @@ static int read_node(struct session *s) {
     if (!s->options.consumer) s->has_position = feed_client_position(client, &s->position) == DW_OK;
     (void)feed_nodes_discover(&s->nodes, s->node);
     s->checked_ms = monotonic_ms();
-    rc = read_changes(s, client);
+    rc = check_earlier_run(s, client);
+    if (rc == DW_OK) rc = read_changes(s, client);
     /* A node that opens the feed and then delivers nothing may be reading a slow archive. */
     if (rc == DW_IO && !s->advanced) s->read_ms = (unsigned)least(2 * (uint64_t)s->read_ms, FEED_PATIENCE_MS);
   }
@@ -259,6 +272,7 @@ static int run(struct cli_call *c) {
   (void)interrupt_install();
   s.nodes.write_ms = HUNG_MS; /* an acknowledgement can be repeated */
   int rc = cut_line_remove(STDOUT_FILENO) ? DW_OK : buf_append(&s.lines, "\n", 1);
+  if (s.has_earlier_run) s.earlier = earlier_output_position(STDOUT_FILENO);
   if (rc == DW_OK) rc = read_cluster(&s);
   if (rc == DW_OK) rc = acknowledge_at_end(&s);
   if (rc == DW_OK && s.no_follow && interrupt_signal())

@@ -182,6 +182,104 @@ def a_consumer_needs_a_snapshot_after_a_forced_promotion_is_undone(n1, n2):
     says(warnings, "--snapshot")
 
 
+def await_followers(primary, count):
+    def caught_up(status):
+        return [follower["applied_lsn"] for follower in status["followers"]] == [status["written_lsn"]] * count
+
+    primary.await_status("the followers", caught_up)
+
+
+def a_return_to_a_primary_that_never_heard_of_its_successor_is_reported(n1, n2):
+    start_async_pair(n1, n2)
+    await_followers(n1, 1)
+    n1.call("DW.FEED", "CREATE", "idle")
+    await_followers(n1, 1)
+    fork = n1.status()["written_lsn"]
+    n2.stop()
+    n1.set("only on n1", 1)
+    run_once(n1)
+    n1.stop()
+    dabbawal("promote", n2.start().resp, "--force")
+    dabbawal("config", n2.resp, "mode=async")
+    n2.set("only on n2", 1)
+    assert "only on n2" in run_once(n2)[0] and "only on n2" in run_once(n2, "idle")[0]
+    n2.stop()
+    n1.start()
+    assert first_change(n1, "CONSUMER", "copy") == {"kind": "failover", "lsn": 0}, "it has acknowledged a commit after the fork"
+    assert first_change(n1, "CONSUMER", "idle") == {"kind": "failover", "lsn": fork}
+
+    shutil.rmtree(n2.dir)
+    n2.start().await_lsn("applied_lsn", n1.set("new", 1))
+    names, lines, _ = run_once(n1.restart(), "idle")
+    assert names == ["failover", "only on n1", "commit", "new", "commit"] and lines[0]["lsn"] <= fork, "an emptied node proves nothing"
+
+
+def a_second_forced_promotion_is_reported_and_an_ordinary_restart_needs_no_snapshot(n1, n2, n3):
+    n1.start(*SMALL_LOG, "--mode", "async")
+    for follower in (n2, n3):
+        follower.start(*SMALL_LOG, "--primary", n1.listen)
+    n1.set("first", 1)
+    await_followers(n1, 2)
+    n1.call("DW.FEED", "CREATE", "copy")
+    last = n1.set("second", 1)
+    await_followers(n1, 2)
+    n1.kill()
+    await_followers(n1.start(), 2)
+    assert first_change(n1, "CONSUMER", "copy") == {"kind": "failover", "lsn": last}
+
+    last = n1.set("third", 1)
+    await_followers(n1, 2)
+    run_once(n1)
+    await_followers(n1, 2)
+    fork = n1.status()["written_lsn"]
+    n2.stop()
+    n1.set("not on n2", 1)
+    n1.kill()
+    new = n1.start().set("new", 1)
+    n1.await_status("n3", lambda status: any(follower["applied_lsn"] >= new for follower in status["followers"]))
+    for node in (n1, n3):
+        assert last <= first_change(node, "CONSUMER", "copy")["lsn"] <= fork
+
+    n1.kill()
+    dabbawal("promote", n3.resp, "--force")
+    assert last <= first_change(n3, "CONSUMER", "copy")["lsn"] <= fork, "n2 may have been promoted before"
+
+
+def append_from_two_primaries(n1, n2, *flags):
+    """Returns the LSN of the fork, and the notices of n1, which has neither restarted nor heard of n2."""
+    def append(node):
+        path = pathlib.Path("changes.jsonl")
+        with path.open("ab") as out:
+            start = out.tell()
+            assert tool("feed", node.resp, "--consumer", "copy", "--no-follow", stdout=out).returncode == 0
+        return [line["lsn"] for line in map(json.loads, path.read_bytes()[start:].splitlines()) if line["action"] == "failover"]
+
+    dabbawal("upgrade", "finish", n1.start(*SMALL_LOG, "--mode", "async", *flags).resp)
+    n1.call("DW.FEED", "CREATE", "copy")
+    n2.start(*SMALL_LOG, "--primary", n1.listen).await_lsn("applied_lsn", n1.set("first", 1))
+    assert append(n1) == append(n1) == []
+    await_followers(n1, 1)
+    fork = n1.status()["written_lsn"]
+    dabbawal("follow", n2.resp, "nobody")
+    dabbawal("promote", n2.resp, "--force")
+    dabbawal("config", n2.resp, "mode=async")
+    n2.set("only on n2", 1)
+    n1.set("only on n1", 1)
+    assert append(n2) == [fork]
+    notices = append(n1)
+    assert append(n2) == [0], "its consumer is past the fork"
+    return fork, notices
+
+
+def the_output_file_shows_where_the_histories_diverge(n1, n2):
+    fork, notices = append_from_two_primaries(n1, n2)
+    assert notices == [fork], notices
+
+
+def the_output_file_shows_an_epoch_that_a_primary_with_peers_would_wait_for(n1, n2, absent):
+    assert append_from_two_primaries(n1, n2, "--peers", f"{n1.listen},{absent.listen}")[1] == [0]
+
+
 def lose_the_log_tail(node, position, *readers):
     """Imitates a power failure after the readers have got a commit that is not on the disk. Returns their positions."""
     node.freeze()
@@ -217,11 +315,12 @@ def a_consumer_is_told_of_commits_that_a_power_failure_dropped(n1, n2):
     n2.start(*n2.flags, "--auto-rejoin")
     await_("the rejoin", lambda: n2.ask("GET", "new") == "1")
     for node, position in zip((n1, n2), positions, strict=True):
-        says(tool("feed", node.resp, "--from", position, "--no-follow").stdout, f'"dropped","first":{notice["lsn"] + 1},')
+        says(tool("feed", node.resp, "--from", position, "--no-follow").stdout, f'"dropped","first":{lost},')
     with n2.connect() as reader:
         reader.call("DW.FEED", "OPEN", "CONSUMER", "copy")
         says(reader.ask("DW.FEED", "READ"), "BEHIND")  # the rejoin has replaced its log
-    says(run_once(n1)[2], "a restart", f"up to LSN {notice['lsn']}")
+    await_followers(n1, 1)
+    says(run_once(n1)[2], "a restart", f"up to LSN {lost - 1}")
     assert run_once(n1)[0] == []
 
 
@@ -349,4 +448,7 @@ play(a_hung_node_is_left_after_seconds, an_acknowledgement_to_a_hung_primary_is_
      a_restart_by_name_is_told_of_a_failover, a_consumer_is_told_of_commits_that_a_power_failure_dropped,
      a_consumer_that_is_created_again_after_a_power_failure_is_told, a_consumer_is_told_of_a_copy_and_of_a_restore,
      a_consumer_whose_creation_a_failover_dropped_is_told, a_consumer_keeps_its_notice_if_the_first_read_fails,
-     a_change_of_key_patterns_is_reported, a_consumer_needs_a_snapshot_after_a_forced_promotion_is_undone, a_csv_export_warns_of_formulas)
+     a_change_of_key_patterns_is_reported, a_consumer_needs_a_snapshot_after_a_forced_promotion_is_undone,
+     a_return_to_a_primary_that_never_heard_of_its_successor_is_reported, the_output_file_shows_where_the_histories_diverge,
+     the_output_file_shows_an_epoch_that_a_primary_with_peers_would_wait_for,
+     a_second_forced_promotion_is_reported_and_an_ordinary_restart_needs_no_snapshot, a_csv_export_warns_of_formulas)
