@@ -36,11 +36,25 @@ static bool leave_to_successor(dw_engine *e, const struct lost_at_start *lost) {
   return leaves;
 }
 
+/* Applying the erasure of a copy that shares the archive would delete live data, so only an operator can decide. */
+static bool leave_to_operator(dw_engine *e, const struct lost_at_start *lost) {
+  char why[400];
+  if (!lost->doubtful[0]) return false;
+  if (leave_to_successor(e, lost)) return true;
+  snprintf(why, sizeof why,
+           "it lacks an erasure that its archive has. If its disk was rolled back, stop it and run 'dabbawal "
+           "declare-copy DIR', and its next start applies the erasure. If a copy of this cluster has used the archive, "
+           "delete the object erasures/%s there, and restart this node",
+           lost->doubtful);
+  withhold_begin(e, lost->last_lsn, why);
+  return true;
+}
+
 static void apply(dw_engine *e, struct lost_at_start *lost) {
   char remedy[280];
   uint64_t kept = 0;
   const size_t count = erasure_set_count(&lost->set);
-  if (!count || leave_to_successor(e, lost)) return;
+  if (leave_to_operator(e, lost) || !count || leave_to_successor(e, lost)) return;
   const int rc = erasures_apply_lost(e, &lost->set, lost->since_lsn, &kept);
   const struct dw_message why = dw_error_keep();
   if (rc == DW_OK) {
@@ -80,7 +94,7 @@ void erasure_check_retry(struct erasure_check *c, struct bucket *bucket) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
   c->pending = engine_is_primary(c->engine) && lost_erasures_at_start(c->engine, bucket, &cluster, &lost) != DW_OK;
   /* A link brings another cluster's erasure again, which an ordinary power failure can lose. */
-  if (lost.any_own && !leave_to_successor(c->engine, &lost))
+  if (!leave_to_operator(c->engine, &lost) && lost.any_own && !leave_to_successor(c->engine, &lost))
     withhold(c->engine, &lost, "Restart this node, which applies it");
   buf_free(&lost.set.bytes);
 }

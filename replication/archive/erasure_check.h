@@ -1,6 +1,6 @@
 /* After its start, a primary searches its archive for erasures that the start has lost (engine/erasure/lost.h). It
- * applies them if the archive answers before the node has users. If it finds one later, it withholds its data until it
- * is restarted. */
+ * applies them if the archive answers before the node has users. If it finds one later, or does not know that it runs
+ * on a copy, it withholds its data until it is restarted. */
 #ifndef DW_ARCHIVE_ERASURE_CHECK_H
 #define DW_ARCHIVE_ERASURE_CHECK_H
 

@@ -94,16 +94,26 @@ static bool is_covered(const struct erasure_set *own, const struct erasure *r) {
   return has(own, &r->id);
 }
 
+static bool ran_as_copy(const struct history *h, const struct epoch_record *since) {
+  for (; since < h->epochs + h->count; since++)
+    if (since->gap == DW_GAP_COPY) return true;
+  return false;
+}
+
 /* A follower's copy that is opened as the primary counts as promoted, but is a start too. */
 static int add_if_lost_at_start(const struct history *h, const struct erasure *r, uint64_t epoch,
                                 struct lost_at_start *lost) {
   const struct epoch_record *start =
       erasure_lost_by(h->epochs, h->count, (struct erasure_evidence){{epoch, r->recorded_lsn}, r->recorded_ms});
   if (!start || (start->reason == EPOCH_PROMOTED && start->gap != DW_GAP_COPY) || is_covered(&h->own, r)) return DW_OK;
-  lost->since_lsn = erasure_set_count(&lost->set) ? least(lost->since_lsn, start->start.lsn) : start->start.lsn;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
-  lost->any_own |= !r->remote;
   lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
+  if (!r->remote && !ran_as_copy(h, start)) {
+    hash128_hex(&r->id, lost->doubtful);
+    return DW_OK;
+  }
+  lost->since_lsn = erasure_set_count(&lost->set) ? least(lost->since_lsn, start->start.lsn) : start->start.lsn;
+  lost->any_own |= !r->remote;
   return erasure_set_add(&lost->set, r);
 }
 

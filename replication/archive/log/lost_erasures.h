@@ -2,6 +2,7 @@
 #ifndef DW_ARCHIVE_LOG_LOST_ERASURES_H
 #define DW_ARCHIVE_LOG_LOST_ERASURES_H
 
+#include "dabbawal_erasure.h"
 #include "replication/archive/log/archive_erasures.h"
 
 #define LOST_ERASURES_MAX 1000u
@@ -24,6 +25,9 @@ struct lost_at_start {
   dw_lsn last_lsn;   /* the highest LSN at which one was recorded */
   bool any_own;      /* one was requested in this cluster */
   bool by_successor; /* one was recorded by a later primary */
+  /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
+   * started from a copy; or "". It is not in `set`. */
+  char doubtful[DW_ERASURE_ID_BYTES];
 };
 /* For a primary. Finds those that a start has lost, and not a failover. Blocks. Errors: those of the bucket. */
 int lost_erasures_at_start(dw_engine *, struct bucket *, const struct hash128 *cluster, struct lost_at_start *);

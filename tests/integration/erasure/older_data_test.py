@@ -100,6 +100,27 @@ def the_archive_has_the_erasure(node):
     assert node.restart().call("MGET", "customer", "customer:2", "other") == [None, "new", "stays"]
 
 
+def the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing(primary, clone):
+    archive = pathlib.Path(primary.processes.dir, "archive")
+    flags = ("--archive", f"file://{archive}", "--archive-interval", "50ms")
+    copy_and_restart(primary.start(*flags))
+    shutil.move("copy", clone.dir)
+    clone.start(*flags)
+    for i in range(20):  # the erasure gets an LSN that the primary has not reached
+        clone.set("test", i)
+    erasure = erase(clone, "customer")
+    record = await_("the record", lambda: next(archive.glob(f"*/erasures/{erasure}"), None))
+    clone.stop()
+    await_refusal(primary.restart(), f"erasures/{erasure}")
+    record.rename("record")
+    assert primary.restart().call("GET", "customer") == SECRET
+
+    # After a rollback of its disk, the primary would have the same state.
+    pathlib.Path("record").rename(record)
+    dabbawal("declare-copy", primary.stop().dir)
+    assert primary.start().call("MGET", "customer", "other") == [None, "stays"]
+
+
 def a_follower_has_the_erasure(old, new, accepted):
     old.start("--node-id", 1)
     new.start("--node-id", 2, "--primary", old.listen, "--auto-rejoin")
@@ -138,4 +159,5 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
 
 
 play(a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
-     the_archive_has_the_erasure, a_follower_has_the_erasure, a_copy_of_the_cluster_does_not_stop_the_primary)
+     the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
+     a_follower_has_the_erasure, a_copy_of_the_cluster_does_not_stop_the_primary)
