@@ -24,25 +24,29 @@ static bool position_of_line(const char *line, dw_position *out) {
   return dw_position_parse(text, strcspn(text, "\""), out) == DW_OK;
 }
 
+dw_position earlier_output_search(char *text, size_t n) {
+  dw_position last;
+  text[n] = '\0';
+  for (size_t at = n; at-- > 0;) {
+    if (text[at] == '\n') text[at] = '\0';
+    if ((!at || text[at - 1] == '\n') && position_of_line(text + at, &last)) return last;
+  }
+  return (dw_position){0};
+}
+
 dw_position earlier_output_position(int fd) {
   static char tail[TAIL_BYTES + 1];
-  dw_position last = {0};
+  const dw_position none = {0};
   struct stat st;
   char path[32];
-  if (fstat(fd, &st) || !S_ISREG(st.st_mode)) return last;
+  if (fstat(fd, &st) || !S_ISREG(st.st_mode)) return none;
   snprintf(path, sizeof path, "/proc/self/fd/%d", fd); /* a shell opens the file only for writing */
   const int reader = open(path, O_RDONLY | O_CLOEXEC);
-  if (reader < 0) return last;
+  if (reader < 0) return none;
   const size_t n = (size_t)least((uint64_t)st.st_size, TAIL_BYTES);
   const bool whole = pread(reader, tail, n, st.st_size - (off_t)n) == (ssize_t)n;
   close(reader);
-  if (!whole) return last;
-  tail[n] = '\0';
-  for (size_t at = n; at-- > 0;) {
-    if (tail[at] == '\n') tail[at] = '\0';
-    if ((!at || tail[at - 1] == '\n') && position_of_line(tail + at, &last)) break;
-  }
-  return last;
+  return whole ? earlier_output_search(tail, n) : none;
 }
 
 static int open_feed(const char *address, const dw_position *from, unsigned patience_ms, struct feed_client **client) {

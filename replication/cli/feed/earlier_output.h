@@ -8,6 +8,8 @@
 /* Returns the last position in the last MiB of the file. It is zero if there is none, or if `fd` is not a regular
  * file that can be read. */
 dw_position earlier_output_position(int fd);
+/* The same for n bytes of output. It changes them, and needs room for one more. */
+dw_position earlier_output_search(char *text, size_t n);
 
 /* Sets *kept to the last LSN that the node's history shares with the position's, or to 0 if that is unknown, or to
  * UINT64_MAX if they have not diverged. Errors: those of feed_client_open. */
