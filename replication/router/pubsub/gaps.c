@@ -89,5 +89,7 @@ void gaps_take_mark(struct client *c, int node, uint64_t position, bool answerin
   l->earlier = 0;
   if (!is_primary && l->owes_proof) s->needs_standby = false;
   if (takes_position) s->events_end = answering && !position ? 0 : greatest(s->events_end, position);
+  if (takes_position && position) s->marked_epoch = l->epoch ? l->epoch : c->router->v.mark.epoch;
+  if (!is_primary) l->epoch = 0;
   l->owes_proof = is_primary;
 }

@@ -1,4 +1,4 @@
-/* The state of a subscriber, which subscriptions.c and gaps.c share. See subscriptions.h. */
+/* The state of a subscriber, which subscriptions.c, events.c and gaps.c share. See subscriptions.h. */
 #ifndef DW_ROUTER_SUBSCRIPTION_STATE_H
 #define DW_ROUTER_SUBSCRIPTION_STATE_H
 
@@ -23,6 +23,7 @@ struct listener {
   uint64_t heard_ms;      /* when this listener or an earlier one on the node last got something */
   uint64_t down_ms;       /* since when the node has not answered probes; 0: it does */
   uint64_t lacks_events;  /* the node may lack the client's keyspace events up to this position */
+  uint64_t epoch; /* in which a probe last found this process as the primary; 0: none, or it has since followed */
   struct listener_history history;
   unsigned earlier; /* enum missed: what the node has published, and takes to be older than the client needs */
   bool open, heard, resumes, reports_gaps;
@@ -49,10 +50,14 @@ struct subscriptions {
   size_t held_until;
   struct seen_messages seen;
   uint64_t events_end; /* the position of the last keyspace event that the client has had or must not get; 0: unknown */
-  uint64_t standby_end;      /* that of the last standby event that it has had */
-  int standby_node;          /* which has sent it */
-  uint32_t events_term;      /* the highest of the events that it has had (message_id.h); 0: unknown */
-  uint64_t standby_term;     /* the router's primary_term at that time */
+  uint64_t standby_end;  /* that of the last standby event that it has had */
+  int standby_node;      /* which has sent it */
+  uint64_t marked_epoch; /* events_end is a position in the log of this epoch */
+  struct {
+    uint64_t epoch;    /* whose log has its commit; 0: the client has had no event */
+    uint64_t position; /* 0 from a node whose release gives none */
+  } last_event;
+  bool awaits_probe;         /* an event waits for news of the epoch of its node */
   uint64_t subscribed_ms;    /* when it last added a subscription */
   uint64_t next_position_ms; /* the earliest time to ask the primary for its position again */
   struct {

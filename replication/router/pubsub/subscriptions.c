@@ -6,9 +6,11 @@
 #include "replication/client/request.h"
 #include "replication/protocol/pubsub_sharded.h"
 #include "replication/router/client.h"
+#include "replication/router/pubsub/events.h"
 #include "replication/router/pubsub/gaps.h"
 #include "replication/router/pubsub/pubsub_frame.h"
 #include "replication/server/resp/exec/closing.h"
+#include "replication/server/resp/notify/key_events.h"
 
 #define REDIAL_MS 100u
 #define QUIET_MS 50u   /* after this silence, all that a failed node has sent has been read */
@@ -145,9 +147,8 @@ static void close_listener(struct client *c, int node, uint64_t pause_ms) {
 }
 
 void subscriptions_forget_cluster(struct client *c) {
-  c->subscriptions->events_end = c->subscriptions->standby_end = 0;
-  c->subscriptions->listened.term = c->subscriptions->events_term = 0;
-  c->subscriptions->source.end = 0;
+  events_forget_cluster(c);
+  c->subscriptions->listened.term = 0;
   for (int node = 0; node < (int)ROUTER_NODES; node++)
     if (listener_at(c, node)) close_listener(c, node, 0);
 }
@@ -248,34 +249,17 @@ static bool follows_replies(struct client *c) {
   return !hold_has_ended(c);
 }
 
-/* An event arrives once for each subscription that it matches. A former primary that hung may send it late. */
-static bool is_duplicate_event(struct client *c, const struct message_id *id) {
-  struct subscriptions *s = c->subscriptions;
-  const uint64_t position = id->sequence;
-  const bool standby = id->attempt;
-  const bool from_later_primary = s->relayed == c->router->v.primary && c->router->primary_term > s->standby_term;
-  /* In async mode, a failover can take commits back, and their positions are then used again. The event's term tells
-   * that even before a probe has found the new primary, but two forced promotions can have the same term. */
-  if (s->events_term && id->user > s->events_term && position <= s->events_end)
-    s->events_end = position - 1, s->standby_end = 0;
-  if (!standby && from_later_primary && position <= s->standby_end) s->events_end = s->standby_end = 0;
-  if (standby && position == s->standby_end && s->relayed == s->standby_node) return false;
-  if (position <= s->standby_end || (standby && (!s->events_end || position <= s->events_end))) return true;
-  s->events_end = !standby && s->relayed == c->router->v.primary ? position : greatest(s->events_end, position);
-  s->needs_standby &= standby;
-  s->events_term = id->user ? (uint32_t)greatest(s->events_term, id->user) : 0;
-  if (standby) s->standby_end = position, s->standby_node = s->relayed, s->standby_term = c->router->primary_term;
-  return false;
+static bool is_event(const struct listener *l, const struct pubsub_frame *frame) {
+  if (frame->kind != FRAME_MESSAGE) return false;
+  return l->resumes ? l->id.publisher == EVENT_PUBLISHER : !l->id.publisher && topic_may_have_key_events(&frame->name);
 }
 
-static bool is_duplicate(struct client *c, struct listener *l) {
-  const struct message_id id = l->id;
-  l->id = (struct message_id){0};
-  if (!l->resumes) c->subscriptions->events_end = c->subscriptions->events_term = 0; /* its events have no positions */
-  if (l->resumes && id.publisher == EVENT_PUBLISHER) return is_duplicate_event(c, &id);
-  const int rc = id.publisher ? seen_messages_add(&c->subscriptions->seen, &id) : DW_OK;
+static bool admit(struct client *c, const struct listener *l, const struct pubsub_frame *frame) {
+  if (!l->resumes) c->subscriptions->events_end = 0; /* its events have no positions */
+  if (is_event(l, frame)) return events_admit(c, l);
+  const int rc = l->id.publisher ? seen_messages_add(&c->subscriptions->seen, &l->id) : DW_OK;
   c->wire.out_of_memory |= rc == DW_NO_MEMORY;
-  return rc != DW_OK;
+  return rc == DW_OK;
 }
 
 /* `position` is 0 unless the node has answered as the primary. */
@@ -305,7 +289,7 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
   }
   if (bytes[0] == ':' && !l->ready) { /* the reply to RESUMES GAPS */
     const uint64_t process = strtoull((const char *)bytes + 1, NULL, 10);
-    if (process != l->history.process) l->history = (struct listener_history){.process = process};
+    if (process != l->history.process) l->history = (struct listener_history){.process = process}, l->epoch = 0;
     return true;
   }
   const struct pubsub_frame frame = pubsub_frame_parse(bytes, n);
@@ -324,11 +308,17 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     l->waits = true;
     return false;
   }
+  if (is_event(l, &frame) && events_await_probe(c, l)) {
+    l->waits = s->awaits_probe = true;
+    return false;
+  }
   if (frame.kind == FRAME_MESSAGE) {
     l->owes_proof = true;
     gaps_check_standby(c, l);
   }
-  if (c->closing || (is_message && is_duplicate(c, l))) return true;
+  const bool drops = c->closing || (is_message && !admit(c, l, &frame));
+  if (is_message) l->id = (struct message_id){0};
+  if (drops) return true;
   if (is_message ? s->answer.len > 0 : answering) {
     if (buf_append(&s->answer, bytes, n)) c->wire.out_of_memory = true;
   } else if (is_message) {
@@ -401,6 +391,8 @@ void subscriptions_run(struct client *c) {
   struct subscriptions *s = c->subscriptions;
   const struct router_view *v = &c->router->v;
   const int first = s->relayed;
+  events_follow_epochs(c);
+  s->awaits_probe = false;
   read_listener(c, first);
   for (int node = 0; node < (int)v->node_count; node++) /* a former primary has the older messages */
     if (node != first && node != v->primary) read_listener(c, node);
@@ -416,7 +408,7 @@ void subscriptions_run(struct client *c) {
     gaps_check_standby(c, l);
     if (l->resumes) update_position(c, l);
   }
-  if (!subscriptions_exist(c) || (l && !l->marks)) s->working_ms = v->now_ms;
+  if (!subscriptions_exist(c) || (l && !l->marks && !s->awaits_probe)) s->working_ms = v->now_ms;
   if (v->now_ms - s->working_ms > c->router->opt.timeout_ms || (subscriptions_exist(c) && primary_needs_pinning(v)))
     client_end(c, NULL);
 }

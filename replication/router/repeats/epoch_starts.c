@@ -27,3 +27,23 @@ bool epoch_starts_between(const struct epoch_starts *s, uint64_t after, uint64_t
     if (s->at[i].epoch > after && s->at[i].epoch < before) return true;
   return false;
 }
+
+bool epoch_starts_after(const struct epoch_starts *s, uint64_t epoch, uint64_t *lsn) {
+  for (size_t i = 0; i < s->count; i++) {
+    if (s->at[i].epoch <= epoch) continue;
+    *lsn = s->at[i].lsn;
+    return true;
+  }
+  return false;
+}
+
+uint64_t epoch_starts_find(const struct epoch_starts *s, uint64_t lsn) {
+  for (size_t i = s->count; i--;)
+    if (s->at[i].lsn < lsn) return s->at[i].epoch;
+  return 0;
+}
+
+uint64_t epoch_starts_renew(const struct epoch_starts *s, uint64_t epoch) {
+  const uint64_t middle = s->count == EPOCH_STARTS_MAX ? s->at[EPOCH_STARTS_MAX / 2].epoch : 0;
+  return middle > epoch ? middle : epoch;
+}

@@ -4,6 +4,7 @@
 import contextlib
 import json
 import re
+import shutil
 import socket
 import struct
 import sys
@@ -279,8 +280,56 @@ def standby_events_do_not_name_erased_keys(processes):
     expect(current)
 
 
-def events_go_on_after_two_async_failovers(processes):
-    """The last primary lacks commits whose standby events the subscriber has had, and uses their positions again."""
+def the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event(processes):
+    nodes, relay, router = relayed_cluster(processes, 2, "--notify-keyspace-events=K$")
+    dropped, kept = (subscribe(router, f"__keyspace@0__:{key}", *nodes) for key in ("dropped", "kept"))
+    writer = Raw(router)
+    writer.call("SET", "kept", 1)
+    expect(kept, "set")
+    nodes[1].await_lsn("applied_lsn", nodes[0].status()["commit_lsn"])
+    nodes[1].stop()
+    relay.mute_from(b"dropped")
+    writer.send("SET dropped 1")
+    expect(dropped, "set")
+    nodes[0].kill()
+    nodes[1].start()
+    await_("the subscriptions on that node", lambda: len(nodes[1].call("PUBSUB", "CHANNELS")) == 2)
+    dabbawal("promote", nodes[1].address, "--force")
+    writer.expect("+OK")
+    expect_closed(router, dropped)
+    writer.call("SET", "kept", 2)
+    expect(kept, "set")
+
+
+def a_restore_closes_a_subscriber_that_has_had_an_event(processes):
+    (node, follower), router = cluster(processes, 2, EVENTS)
+    subscriber, news = subscribe(router, SETS, node, follower), subscribe(router, "news", node, follower)
+    node.call("SET", "a", 1)
+    expect(subscriber, "a")
+    follower.stop()
+    node.stop()
+    shutil.rmtree(node.dir)
+    node.start(EVENTS)
+    expect_closed(router, subscriber)
+    expect(news)
+
+
+def an_idle_subscriber_of_events_outlasts_the_list_of_epochs(processes):
+    nodes, router = cluster(processes, 2, EVENTS)
+    subscriber = subscribe(router, SETS, *nodes)
+    nodes[0].call("SET", "a", 1)
+    expect(subscriber, "a")
+    for _ in range(18):
+        switch_over(*nodes)
+        nodes.reverse()
+        router.await_primary(nodes[0])
+        nodes[0].await_followers(1, counting=False)
+    nodes[0].call("SET", "b", 1)
+    expect(subscriber, "b")
+
+
+def two_async_failovers_close_a_subscriber_of_dropped_events(processes):
+    """The last primary lacks commits whose standby events the subscriber has had. Its own event comes at a later position."""
     nodes, relay, router = relayed_cluster(processes, 4, EVENTS)  # the fourth tells the last primary of the second epoch
     subscriber, keys = subscribe(router, SETS, *nodes), [f"k{i}" for i in range(20)]
     nodes[2].stop()
@@ -296,9 +345,11 @@ def events_go_on_after_two_async_failovers(processes):
     await_("the subscription on that node", lambda: nodes[2].call("PUBSUB", "NUMSUB", SETS)[1])
     router.freeze()  # so that the event arrives before the news of the promotion
     dabbawal("promote", nodes[2].address, "--force")
-    assert nodes[2].set("new", 1) < len(keys)
+    for _ in range(2 * len(keys)):
+        nodes[2].call("INCR", "unheard")
+    nodes[2].set("k0", 1)
     router.thaw()
-    expect(subscriber, "new")
+    expect_closed(router, subscriber)
 
 
 def a_stalled_listener_gets_the_backlog_of_a_restarted_node(processes):
@@ -406,4 +457,6 @@ play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_li
      a_message_before_the_router_has_reconnected_closes_subscribers, an_overflow_of_the_backlog_closes_subscribers,
      a_primary_that_the_router_has_never_reached_closes_subscribers, an_earlier_release_keeps_subscribers_only_in_a_switchover,
      a_message_between_two_restarts_closes_subscribers, a_former_primary_that_returns_closes_nobody,
-     trimmed_standby_events_close_their_subscriber, standby_events_do_not_name_erased_keys, events_go_on_after_two_async_failovers)
+     trimmed_standby_events_close_their_subscriber, standby_events_do_not_name_erased_keys, two_async_failovers_close_a_subscriber_of_dropped_events,
+     the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event, a_restore_closes_a_subscriber_that_has_had_an_event,
+     an_idle_subscriber_of_events_outlasts_the_list_of_epochs)

@@ -39,6 +39,10 @@ static inline uint64_t event_position(uint64_t lsn, size_t index) {
   return lsn * (EVENT_INDEX_MAX + 1) + (index < EVENT_INDEX_MAX ? index : EVENT_INDEX_MAX);
 }
 
+static inline uint64_t event_lsn(uint64_t position) {
+  return position / (EVENT_INDEX_MAX + 1);
+}
+
 static inline void message_id_encode(const struct message_id *id, uint8_t bytes[MESSAGE_ID_BYTES]) {
   put_u64(bytes, id->publisher);
   put_u64(bytes + 8, id->sequence);
