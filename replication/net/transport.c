@@ -509,6 +509,14 @@ bool conn_can_send(const struct tp_conn *c) {
   return c->tcp && (!c->dead || c->half_open);
 }
 
+bool conn_local_address(const struct tp_conn *c, char *out, size_t cap) {
+  struct sockaddr_storage at;
+  int n = sizeof at;
+  if (!c->tcp || uv_tcp_getsockname(c->tcp, (struct sockaddr *)&at, &n)) return false;
+  address_format((struct sockaddr *)&at, out, cap);
+  return true;
+}
+
 void conn_end_sending(struct tp_conn *c) {
   if (c->tcp) (void)shutdown(c->fd, SHUT_WR); /* if the socket has failed, eof() follows */
 }

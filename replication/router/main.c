@@ -48,7 +48,8 @@ static void load_options(int argc, char **argv, struct router_config *a, struct 
                                .client_memory = a->client_memory,
                                .memory = a->memory,
                                .max_clients = a->max_clients,
-                               .tokens = !a->no_tokens};
+                               .tokens = !a->no_tokens,
+                               .trust_eof = (enum trust_eof)a->trust_eof};
 }
 
 /* A node without users trusts connections from its own machine, and the router would pass that trust on. */

@@ -3,7 +3,7 @@
 
 #include <stddef.h>
 
-#include "replication/router/read_point.h"
+#include "replication/router/router.h"
 #include "replication/server/config/config_help.h"
 
 #define FIELD(f)                                                                                                       \
@@ -14,6 +14,9 @@
 
 static const struct option_word read_words[] = {
     {"auto", DEFAULT_READ_AUTO}, {"strong", DEFAULT_READ_STRONG}, {"session", DEFAULT_READ_SESSION}, {NULL, 0}};
+
+static const struct option_word trust_words[] = {
+    {"auto", TRUST_EOF_AUTO}, {"always", TRUST_EOF_ALWAYS}, {"never", TRUST_EOF_NEVER}, {NULL, 0}};
 
 /* clang-format off */
 static const struct option options[] = {
@@ -38,6 +41,9 @@ static const struct option options[] = {
    .help = "How long a follower may be silent before the read goes to another node."},
   {"no-tokens", .type = OPTION_FLAG, FIELD(no_tokens), .max = 1,
    .help = "Do not add idempotency tokens. A write that a failure interrupts then fails with INDOUBT."},
+  {"trust-eof", .type = OPTION_WORD, FIELD(trust_eof), .words = trust_words, .arg = "WHEN",
+   .help = "When subscribers stay connected after the primary's connection has ended without a reset. With auto, they "
+           "do if the node sees the router's own address and port, so that no proxy can have hidden a reset."},
 
   {"user", .type = OPTION_TEXT, FIELD(user), .max = TEXT_BYTES, .arg = "NAME", .group = "Security",
    .help = "The user for the router's own probes, if it is not `default`. Clients log in as themselves."},

@@ -9,6 +9,7 @@ struct router_config {
   char *file, *nodes, *resp, *http, *region, *user, *password_file, *tls_ca, *tls_dir;
   uint64_t timeout_ms, read_timeout_ms, client_memory, memory, max_clients;
   uint32_t default_read; /* enum default_read */
+  uint32_t trust_eof;    /* enum trust_eof */
   bool no_tokens, allow_remote, help, version;
 };
 

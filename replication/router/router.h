@@ -27,11 +27,15 @@
 static const struct reply_limits node_replies = {
     .dialect = REPLY_ROUTED, .line_bytes = SIZE_MAX, .length = 9999999999, .reply_bytes = UINT64_MAX};
 
+/* Whether the normal end of a connection to a node proves that all has arrived. A proxy can turn a reset into one. */
+enum trust_eof { TRUST_EOF_AUTO, TRUST_EOF_ALWAYS, TRUST_EOF_NEVER };
+
 struct router_options {
   const char *nodes, *region;
   const char *user, *password; /* for probes only; a NULL password means no login */
   uint64_t timeout_ms, read_timeout_ms, client_memory, memory, max_clients;
   bool tokens;
+  enum trust_eof trust_eof;
   struct tls_context *node_tls, *client_tls; /* NULL: plain text */
 };
 
@@ -45,6 +49,7 @@ struct node_facts {
   bool takes_listeners;   /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
   bool takes_resumes;     /* its release takes RESUMES and EXEC in DW.ROUTED */
   bool reports_gaps;      /* its release takes RESUMES GAPS */
+  bool tells_peer;        /* its release takes PEER in DW.ROUTED */
   bool has_scan_after;    /* its release has SCAN AFTER and SCRIPT SHOW */
   bool takes_groups;      /* it accepts DW.GROUP at present */
   bool listed;            /* the primary had it among its nodes at the last probe */

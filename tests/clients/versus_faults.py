@@ -81,8 +81,9 @@ class Cluster:
             self.start(node)
         self.primary.await_followers(2)
         # At the default level, a router gives up strong reads when the primary stalls for half a second.
-        self.routers = [Router(processes, *self.relays.values(), name=f"router{number}").start("--timeout=50s", "--default-read=strong").await_followers(2)
-                        for number in (1, 2)]
+        # The relays pass on all that a killed node has sent to a subscriber, so a kill must not disconnect one.
+        flags = "--timeout=50s", "--default-read=strong", "--trust-eof=always"
+        self.routers = [Router(processes, *self.relays.values(), name=f"router{number}").start(*flags).await_followers(2) for number in (1, 2)]
 
     def start(self, node):
         follow = () if node is self.primary else ("--primary", self.primary.peer)

@@ -12,12 +12,18 @@ void gaps_close_if_missed(struct client *c, unsigned kinds) {
   client_end(c, NULL);
 }
 
+void gaps_take_peer(struct listener *l, dw_bytes reply) {
+  char own[ADDRESS_BYTES];
+  l->trusts_eof |= conn_local_address(l->wire.conn, own, sizeof own) && reply.size == strlen(own) &&
+                   memcmp(reply.data, own, reply.size) == 0;
+}
+
 void gaps_check_end(struct client *c, const struct listener *l) {
   if (!l->owes_proof) return;
   c->subscriptions->needs_standby = true;
   if (!l->reports_gaps)
     gaps_close_if_missed(c, ANYTHING);
-  else if (!l->wire.ended_cleanly || l->wire.in.len)
+  else if (!l->trusts_eof || !l->wire.ended_cleanly || l->wire.in.len)
     gaps_close_if_missed(c, MISSED_MESSAGES);
 }
 

@@ -27,6 +27,7 @@ struct listener {
   struct listener_history history;
   unsigned earlier; /* enum missed: what the node has published, and takes to be older than the client needs */
   bool open, heard, resumes, reports_gaps;
+  bool trusts_eof; /* a reset by the node would not arrive as a normal end */
   bool ready;      /* its first mark has been answered */
   bool owes_proof; /* messages may be on their way, or may still originate on the node */
   bool late;       /* the node may not yet have a subscription that the client has seen confirmed */

@@ -101,9 +101,11 @@ static void open_listener(struct client *c, int node) {
                          .open = true,
                          .resumes = r->v.nodes[node].takes_resumes,
                          .reports_gaps = r->v.nodes[node].reports_gaps,
+                         .trusts_eof = r->opt.trust_eof == TRUST_EOF_ALWAYS,
                          .late = !r->v.nodes[node].reports_gaps && subscriptions_exist(c)};
   wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
   wire_command(&l->wire, "DW.ROUTED 0 ID %llu LISTENS", (unsigned long long)c->id);
+  if (r->opt.trust_eof == TRUST_EOF_AUTO && r->v.nodes[node].tells_peer) wire_command(&l->wire, "DW.ROUTED 0 PEER");
   const uint64_t since_ms = greatest(l->heard_ms, s->subscribed_ms) + ROUNDING_MS;
   const unsigned long long age_ms = greatest(r->v.now_ms, since_ms) - since_ms;
   if (l->reports_gaps)
@@ -287,6 +289,7 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     take_mark(c, node, strtoull((const char *)bytes + 1, NULL, 10));
     return true;
   }
+  if (bytes[0] == '+' && !l->ready) gaps_take_peer(l, (dw_bytes){bytes + 1, n - 3});
   if (bytes[0] == ':' && !l->ready) { /* the reply to RESUMES GAPS */
     const uint64_t process = strtoull((const char *)bytes + 1, NULL, 10);
     if (process != l->history.process) l->history = (struct listener_history){.process = process}, l->epoch = 0;

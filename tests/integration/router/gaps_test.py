@@ -40,7 +40,7 @@ class EarlierRelease(Relay):
     def copy(self, source, target):
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 20):
-                target.sendall(data.replace(b"dw_router_protocol:4", b"dw_router_protocol:3"))
+                target.sendall(data.replace(b"dw_router_protocol:5", b"dw_router_protocol:3"))
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
 
@@ -81,15 +81,15 @@ def cluster(processes, count, *flags):
     return nodes, start_router(processes, nodes[0], nodes)
 
 
-def relayed_cluster(processes, count, *flags, kind=Relay):
-    """The router reaches the primary through the relay."""
+def relayed_cluster(processes, count, *flags, kind=Relay, trust=("--trust-eof=always",)):
+    """The router reaches the primary through the relay, and by default treats that as a direct connection."""
     nodes = [Node(processes, "n0")]
     nodes += [Node(processes, f"n{i}", nodes[0]) for i in range(1, count)]
     relay = kind(nodes[0])
     for node in nodes:
         node.start(*flags, *(peers(*nodes) if count > 1 else ()), *[f"--client-address={relay.address}"] * (node is nodes[0]))
     nodes[0].await_followers(count - 1, counting=False)
-    return nodes, relay, start_router(processes, relay, nodes)
+    return nodes, relay, start_router(processes, relay, nodes, "--read-timeout=30s", *trust)
 
 
 def subscribe(router, channel, *nodes):
@@ -121,6 +121,31 @@ def a_broken_connection_closes_its_subscriber(processes):
     *_, router = relayed_cluster(processes, 1, kind=ResettingRelay)
     expect_closed(router, subscribe(router, "news").send("PING break"))
     assert "dabbawal_router_subscriber_closes_total" in router.get("/metrics")
+
+
+def behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not(processes):
+    nodes, relay, router = relayed_cluster(processes, 3, EVENTS, *SYNC, trust=())
+    subscriber, events = subscribe(router, "news", *nodes), subscribe(router, SETS, *nodes)
+    for old, new in (nodes[:2], nodes[1::-1]):
+        old.call("PUBLISH", "news", "before")
+        switch_over(old, new)
+        new.call("PUBLISH", "news", "after")
+        expect(subscriber, "before", "after")
+        new.await_followers(2, counting=False)
+    router.await_primary(relay)
+    mute(relay, subscriber)
+    nodes[0].pipeline("PUBLISH news lost", "SET a 1")
+    kill_and_promote(*nodes)
+    expect_closed(router, subscriber)
+    expect(events, "a")
+
+
+def a_router_that_trusts_no_end_closes_subscribers_after_a_crash(processes):
+    nodes = new_cluster(processes, 1)
+    router = start_router(processes, nodes[0], nodes, "--trust-eof=never")
+    subscriber = subscribe(router, "news")
+    nodes[0].kill().start()
+    expect_closed(router, subscriber)
 
 
 def a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events(processes):
@@ -459,4 +484,5 @@ play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_li
      a_message_between_two_restarts_closes_subscribers, a_former_primary_that_returns_closes_nobody,
      trimmed_standby_events_close_their_subscriber, standby_events_do_not_name_erased_keys, two_async_failovers_close_a_subscriber_of_dropped_events,
      the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event, a_restore_closes_a_subscriber_that_has_had_an_event,
-     an_idle_subscriber_of_events_outlasts_the_list_of_epochs)
+     an_idle_subscriber_of_events_outlasts_the_list_of_epochs, behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not,
+     a_router_that_trusts_no_end_closes_subscribers_after_a_crash)

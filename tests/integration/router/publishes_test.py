@@ -13,7 +13,8 @@ from scenes import PASSWORD, add_user, play
 
 
 def start_router(processes, nodes, *flags, name="router"):
-    return Router(processes, nodes[0], name=name).start("--timeout=50s", "--read-timeout=30s", *flags).await_followers(len(nodes) - 1)
+    flags = "--read-timeout=30s", "--trust-eof=always", *flags  # a relay loses only what a test tells it to
+    return Router(processes, nodes[0], name=name).start("--timeout=50s", *flags).await_followers(len(nodes) - 1)
 
 
 def relayed_cluster(processes, count, *flags):
