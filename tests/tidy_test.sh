@@ -67,7 +67,7 @@ pure=(
   replication/server/rdb/*.c
   replication/server/resp/{memory_budget,access/acl_check}.c
   replication/server/resp/protocol/{codec,glob,discard}.c
-  replication/server/resp/pubsub/channels.c
+  replication/server/resp/pubsub/{channels,recovery}.c
   replication/server/status/{status_fields,field_table,findings/*}.c
   replication/server/users/{user_record,acl_rules,login_throttle}.c
   replication/stream/{,acks/}*.c

@@ -1,6 +1,6 @@
 /* Disconnects a subscriber that may have missed something. A node that has been the primary owes its listener a proof
  * that all its messages have arrived: a mark that it answers as a follower, or a clean end of a connection that
- * passes no proxy. A node reports what a new listener has missed (GAP_REPORT), and from which position on it has the
+ * passes no proxy. A node reports what a new listener has missed (gap_report.h), and from which position on it has the
  * standby events.
  *
  * A new listener names the node's process that last had all its subscriptions. Any other process has started since, and

@@ -30,6 +30,9 @@ struct pubsub_frame pubsub_frame_parse(const uint8_t *value, size_t n) {
   if (reply_header_parse(&node_replies, value, n, &h) || !h.values) return (struct pubsub_frame){.kind = FRAME_REPLY};
   size_t at = h.size;
   const dw_bytes word = next_string(value, n, &at), text = next_string(value, n, &at);
+  struct gap_report gaps;
+  if (equals(word, "id") && gap_report_decode(text.data, text.size, &gaps))
+    return (struct pubsub_frame){.kind = FRAME_GAP_REPORT, .gaps = gaps};
   if (equals(word, "id"))
     return (struct pubsub_frame){.kind = FRAME_MESSAGE_ID, .id = message_id_decode(text.data, text.size)};
   if (equals(word, "invalidate") || (equals(word, "message") && equals(text, "__redis__:invalidate")))

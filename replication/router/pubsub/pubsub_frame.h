@@ -5,9 +5,18 @@
 #include "replication/server/resp/pubsub/channels.h"
 
 struct pubsub_frame {
-  enum { FRAME_REPLY, FRAME_MESSAGE, FRAME_MESSAGE_ID, FRAME_INVALIDATION, FRAME_SUBSCRIBED, FRAME_UNSUBSCRIBED } kind;
+  enum {
+    FRAME_REPLY,
+    FRAME_MESSAGE,
+    FRAME_MESSAGE_ID,
+    FRAME_GAP_REPORT,
+    FRAME_INVALIDATION,
+    FRAME_SUBSCRIBED,
+    FRAME_UNSUBSCRIBED
+  } kind;
   struct topic_name name; /* the subscription; it points into the input, and its bytes are NULL if there is none */
   struct message_id id;   /* FRAME_MESSAGE_ID: of the message that follows */
+  struct gap_report gaps; /* FRAME_GAP_REPORT */
 };
 
 /* Takes one complete value, as reply_scan has found it. */

@@ -296,10 +296,10 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     return true;
   }
   const struct pubsub_frame frame = pubsub_frame_parse(bytes, n);
-  if (frame.kind == FRAME_MESSAGE_ID && frame.id.publisher == GAP_REPORT) {
-    l->lacks_events = greatest(l->lacks_events, frame.id.sequence);
-    l->earlier |= frame.id.user;
-    if (frame.id.attempt) gaps_close_if_missed(c, (unsigned)frame.id.attempt);
+  if (frame.kind == FRAME_GAP_REPORT) {
+    l->lacks_events = greatest(l->lacks_events, frame.gaps.lacks_events);
+    l->earlier |= frame.gaps.earlier;
+    if (frame.gaps.missed) gaps_close_if_missed(c, frame.gaps.missed);
     return true;
   }
   if (frame.kind == FRAME_MESSAGE_ID) {

@@ -5,7 +5,7 @@
  * router knows of a new primary. One listener at a time is relayed. Before another takes over, a mark (a request that
  * is answered after all earlier messages) drains the first, which keeps the messages in order.
  *
- * After a crash, a node sends a listener what it may have missed (DW.ROUTED RESUMES, resp/pubsub/channels.h). Keyspace
+ * After a crash, a node sends a listener what it may have missed (DW.ROUTED RESUMES, resp/pubsub/recovery.h). Keyspace
  * events have positions, by which the router drops those that the former primary has sent (events.h).
  *
  * The client is disconnected if a gap cannot be excluded (gaps.h).

@@ -13,6 +13,7 @@
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/pubsub/recovery.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 

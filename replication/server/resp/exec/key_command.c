@@ -23,7 +23,7 @@
 #include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/notify/string_command.h"
 #include "replication/server/resp/notify/tracking.h"
-#include "replication/server/resp/pubsub/channels.h"
+#include "replication/server/resp/pubsub/recovery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/two_phase/two_phase_job.h"
 #include "wal/base/page_alloc.h"

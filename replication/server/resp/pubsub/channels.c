@@ -1,148 +1,15 @@
 /* See channels.h. */
 #include "replication/server/resp/pubsub/channels.h"
 
-#include <pthread.h>
 #include <search.h>
-#include <stdatomic.h>
-#include <stdlib.h>
-#include <sys/queue.h>
 
 #include "replication/protocol/pubsub_sharded.h"
-#include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/protocol/glob.h"
-#include "replication/server/resp/pubsub/direct_filter.h"
-#include "wal/base/minmax.h"
+#include "replication/server/resp/pubsub/channels_state.h"
+#include "replication/server/resp/pubsub/recovery.h"
 #include "wal/base/status.h"
 
-#define SUBSCRIPTION_BYTES 256u    /* the overhead besides the name: the subscription, its topic and two tree nodes */
-#define STANDBY_BYTES (512u << 10) /* a listener with more standby events loses the older half */
-#define BUDGET_SHARE 8u            /* all standby events may use this fraction of the budget, and so may the backlog */
-#define BACKLOG_MS 30000u
-#define BACKLOG_BYTES (4u << 20)
-#define BACKLOG_ENTRY_BYTES 256u /* the overhead of a message; it also limits the time that catching up takes */
-
-struct subscription {
-  struct topic_name name; /* must be first, as in a topic, because the trees compare it; the topic owns the bytes */
-  struct topic *topic;
-  struct subscriber *who;
-  LIST_ENTRY(subscription) of_topic, of_subscriber;
-};
-LIST_HEAD(subscriptions, subscription);
-
-struct topic {
-  struct topic_name name;
-  struct subscriptions subscriptions;
-  size_t count, routed; /* all subscriptions, and those of routers' listeners */
-  LIST_ENTRY(topic) of_kind;
-  uint8_t bytes[];
-};
-
-enum audience {
-  DIRECT = 1,
-  LISTENERS = 2,
-  STANDBY = 4,
-  EVERYBODY = DIRECT | LISTENERS,
-  DIRECT_AND_STANDBY = DIRECT | STANDBY
-};
-
-struct message {
-  atomic_size_t refs;
-  size_t standby_refs; /* guarded by channels.mu */
-  struct message_id id;
-  struct pubsub_item news; /* points into `bytes` */
-  uint8_t bytes[];
-};
-
-/* An inbox entry. A copy of the pattern follows it, because the subscription may end before the entry is collected. */
-struct inbox_entry {
-  struct message *message;
-  enum topic_kind kind;
-  uint32_t pattern_n;
-};
-
-struct inbox {
-  struct buf entries;
-  size_t bytes; /* includes the size of the messages */
-  bool lost;
-};
-
-struct subscriber {
-  struct channels *all;
-  void *owner;
-  unsigned loop;
-  bool routed, resumes;
-  void *tree; /* only the subscriber's loop uses this field and the next three */
-  struct subscriptions subscriptions[TOPIC_KINDS];
-  size_t count[TOPIC_KINDS], bytes;
-  struct inbox inbox; /* channels.mu guards this field and the following ones */
-  struct inbox standby;
-  LIST_ENTRY(subscriber) with_standby; /* it is in that list while it has standby events */
-  bool catches_up, woken;
-  struct message_id gaps; /* its report */
-  bool gaps_changed;      /* since it was last collected */
-  uint64_t announced;     /* the number of the last announcement of a message for it */
-  atomic_bool resets;     /* what set_reset was last told; also read without mu */
-  void (*set_reset)(int, bool);
-  int socket;
-  TAILQ_ENTRY(subscriber) in_line;
-};
-
-struct line {
-  TAILQ_HEAD(, subscriber) woken;
-  atomic_size_t count; /* read without mu, so a loop that wakes for another reason takes no lock */
-  /* The tickets of the last message for one of the loop's listeners, and of what the loop has dealt with. */
-  atomic_uint_fast64_t posted, sent;
-  uint64_t collected; /* only the loop uses it */
-  atomic_bool waits;  /* for channels_are_sent */
-};
-
-struct backlog_entry {
-  struct message *message;
-  enum audience to;
-  uint64_t at_ms;
-};
-
-struct announcement {
-  uint64_t number;
-  TAILQ_ENTRY(announcement) by_age;
-};
-
-/* When the last message and the last keyspace event originated on this node; 0: never. */
-struct last_origins {
-  uint64_t message_ms, event_ms;
-};
-
-struct backlog {
-  struct last_origins before; /* it was opened */
-  uint64_t position;          /* it lacks the keyspace events up to this one */
-  struct buf entries;
-  size_t bytes;
-  atomic_uint_fast64_t until_ms; /* 0: it is closed; also read without mu */
-};
-
-struct channels {
-  void (*wake)(void *arg, unsigned loop);
-  void *arg;
-  uint64_t (*now_ms)(void);
-  struct budget *budget;
-  unsigned loops;
-  atomic_bool backlog_was_opened;
-  atomic_uint_fast64_t ticket; /* written under mu */
-  pthread_mutex_t mu;          /* guards the fields below and the topics */
-  void *tree;
-  LIST_HEAD(, topic) topics[TOPIC_KINDS];
-  size_t count[TOPIC_KINDS];
-  struct backlog backlog;
-  struct last_origins origins;
-  uint64_t last_event; /* its position */
-  TAILQ_HEAD(, announcement) announcements;
-  uint64_t announced; /* the number of the last one */
-  LIST_HEAD(, subscriber) with_standby;
-  size_t standby_bytes; /* their entries, and each message once */
-  size_t held;          /* of the budget */
-  struct direct_filter direct;
-  struct line lines[];
-};
+#define SUBSCRIPTION_BYTES 256u /* the overhead besides the name: the subscription, its topic and two tree nodes */
 
 struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg,
                                  uint64_t (*now_ms)(void), struct budget *budget) {
@@ -159,30 +26,9 @@ struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigne
   return all;
 }
 
-static void message_unref(struct message *m) {
-  if (m && atomic_fetch_sub(&m->refs, 1) == 1) free(m);
-}
-
-static void backlog_close(struct backlog *b) {
-  const struct backlog_entry *entries = (const void *)b->entries.data;
-  for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) message_unref(entries[i].message);
-  buf_free(&b->entries);
-  b->bytes = 0;
-  b->until_ms = 0;
-}
-
-static size_t kept_limit(const struct channels *all) {
-  return all->budget->limit / BUDGET_SHARE;
-}
-
-/* Call with the lock, after standby events or the backlog have changed. */
-static void count_kept(struct channels *all) {
-  if (all->budget) budget_update(all->budget, &all->held, all->standby_bytes + all->backlog.bytes);
-}
-
 void channels_free(struct channels *all) {
   if (!all) return;
-  backlog_close(&all->backlog);
+  message_backlog_close(&all->backlog);
   direct_filter_free(&all->direct);
   pthread_mutex_destroy(&all->mu);
   free(all);
@@ -277,17 +123,9 @@ static struct message *message_create(const struct pubsub_item *from, const stru
   return m;
 }
 
-static size_t message_bytes(const struct message *m) {
-  return sizeof *m + m->news.channel_n + m->news.text_n;
-}
-
-static size_t entry_bytes(const struct inbox_entry *l) {
-  return sizeof *l + l->pattern_n + l->message->news.channel_n + l->message->news.text_n;
-}
-
-static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m) {
+bool inbox_add(struct inbox *in, const struct topic *t, struct message *m) {
   const struct inbox_entry l = {m, t->name.kind, t->name.kind == TOPIC_PATTERN ? (uint32_t)t->name.n : 0};
-  in->bytes += entry_bytes(&l);
+  in->bytes += inbox_entry_bytes(&l);
   if (in->bytes > UNREAD_MAX || buf_reserve(&in->entries, sizeof l + l.pattern_n)) return false;
   memcpy(in->entries.data + in->entries.len, &l, sizeof l);
   memcpy(in->entries.data + in->entries.len + sizeof l, t->bytes, l.pattern_n);
@@ -312,90 +150,7 @@ static bool inbox_drain(struct inbox *in, hear_fn hear, void *owner) {
   return hears;
 }
 
-static void note_gaps(struct subscriber *who, uint64_t position, unsigned missed) {
-  who->gaps_changed |= position > who->gaps.sequence || missed;
-  who->gaps.sequence = greatest(who->gaps.sequence, position);
-  who->gaps.attempt |= missed;
-}
-
-/* Removes the oldest standby events until at most `bytes` are left, or the next one is after `up_to`. The subscriber
- * must have some. Returns the position of the last one that was removed. */
-static uint64_t remove_standby(struct subscriber *who, size_t bytes, uint64_t up_to) {
-  struct channels *all = who->all;
-  struct buf *entries = &who->standby.entries, rest = {0};
-  size_t at = 0;
-  uint64_t last = 0;
-  while (at < entries->len && who->standby.bytes > bytes) {
-    struct inbox_entry l;
-    memcpy(&l, entries->data + at, sizeof l);
-    if (l.message->id.sequence > up_to) break;
-    last = l.message->id.sequence;
-    at += sizeof l + l.pattern_n;
-    who->standby.bytes -= entry_bytes(&l);
-    if (!--l.message->standby_refs) all->standby_bytes -= message_bytes(l.message);
-    message_unref(l.message);
-  }
-  if (!at) return 0;
-  all->standby_bytes -= entries->cap;
-  buf_consume(entries, at);
-  if (!entries->len || buf_append(&rest, entries->data, entries->len) == DW_OK) { /* frees the unused capacity */
-    buf_free(entries);
-    *entries = rest;
-  }
-  all->standby_bytes += entries->cap;
-  if (!entries->len) LIST_REMOVE(who, with_standby);
-  return last;
-}
-
-static void trim_standby(struct subscriber *who, size_t bytes) {
-  note_gaps(who, remove_standby(who, bytes, UINT64_MAX), 0);
-}
-
-void channels_drop_standby(struct channels *all, uint64_t up_to_position) {
-  pthread_mutex_lock(&all->mu);
-  for (struct subscriber *s = LIST_FIRST(&all->with_standby), *next; s; s = next) {
-    next = LIST_NEXT(s, with_standby);
-    note_gaps(s, remove_standby(s, 0, up_to_position), 0);
-  }
-  count_kept(all);
-  pthread_mutex_unlock(&all->mu);
-}
-
-static void keep_standby(struct subscriber *who, const struct topic *t, struct message *m) {
-  struct channels *all = who->all;
-  const struct inbox before = who->standby;
-  if (!m || !inbox_add(&who->standby, t, m)) {
-    who->standby.bytes = before.bytes;
-    note_gaps(who, 0, MISSED_EVENTS);
-    return;
-  }
-  if (!before.entries.len) LIST_INSERT_HEAD(&all->with_standby, who, with_standby);
-  all->standby_bytes += who->standby.entries.cap - before.entries.cap + (m->standby_refs++ ? 0 : message_bytes(m));
-  if (who->standby.bytes > STANDBY_BYTES) trim_standby(who, STANDBY_BYTES / 2);
-  /* All listeners give up events, or the idle ones would keep the memory from the others. */
-  while (all->standby_bytes > kept_limit(all))
-    for (struct subscriber *s = LIST_FIRST(&all->with_standby), *next; s; s = next) {
-      next = LIST_NEXT(s, with_standby);
-      trim_standby(s, s->standby.bytes / 2);
-    }
-}
-
-static void release_standby(struct subscriber *who) {
-  const struct buf *entries = &who->standby.entries;
-  if (!entries->len) return;
-  const bool copied = buf_append(&who->inbox.entries, entries->data, entries->len) == DW_OK;
-  who->inbox.lost |= !copied;
-  for (size_t at = 0; copied && at < entries->len;) {
-    struct inbox_entry l;
-    memcpy(&l, entries->data + at, sizeof l);
-    atomic_fetch_add(&l.message->refs, 1);
-    at += sizeof l + l.pattern_n;
-  }
-  who->inbox.bytes += who->standby.bytes;
-  remove_standby(who, 0, UINT64_MAX);
-}
-
-static void wake_subscriber(struct subscriber *who) {
+void subscriber_wake(struct subscriber *who) {
   struct line *line = &who->all->lines[who->loop];
   if (who->woken) return;
   who->woken = true;
@@ -408,23 +163,12 @@ static void wake_subscriber(struct subscriber *who) {
 static bool post(struct subscriber *who, const struct topic *t, struct message *m, enum audience to) {
   struct channels *all = who->all;
   if (who->catches_up && all->backlog.until_ms) return false;
-  if (who->resumes && to & STANDBY) keep_standby(who, t, m);
+  if (who->resumes && to & STANDBY) standby_keep(who, t, m);
   if (!(to & (who->routed ? LISTENERS : DIRECT))) return false;
-  if (who->resumes) release_standby(who);
+  if (who->resumes) standby_release(who);
   who->inbox.lost = who->inbox.lost || !m || !inbox_add(&who->inbox, t, m);
-  wake_subscriber(who);
+  subscriber_wake(who);
   return true;
-}
-
-static void backlog_add(struct channels *all, struct message *m, enum audience to) {
-  struct backlog *b = &all->backlog;
-  const struct backlog_entry entry = {m, to, all->now_ms()};
-  const size_t limit = least(BACKLOG_BYTES, kept_limit(all));
-  if (m) b->bytes += BACKLOG_ENTRY_BYTES + m->news.channel_n + m->news.text_n;
-  if (!m || entry.at_ms >= b->until_ms || b->bytes > limit || buf_append(&b->entries, &entry, sizeof entry))
-    backlog_close(b);
-  else
-    atomic_fetch_add(&m->refs, 1);
 }
 
 struct posting {
@@ -454,26 +198,31 @@ static struct topic_name name_of(const struct pubsub_item *m) {
   return (struct topic_name){pubsub_is_sharded(m) ? TOPIC_SHARDED : TOPIC_CHANNEL, m->channel, m->channel_n};
 }
 
+const struct topic *channels_next_match(struct channels *all, const struct pubsub_item *m, const struct topic *after) {
+  const struct topic_name name = name_of(m);
+  const struct topic *t = after ? NULL : find(&all->tree, &name);
+  if (t || name.kind != TOPIC_CHANNEL) return t;
+  t = after && after->name.kind == TOPIC_PATTERN ? LIST_NEXT(after, of_kind) : LIST_FIRST(&all->topics[TOPIC_PATTERN]);
+  while (t && !resp_glob(t->bytes, t->name.n, name.bytes, name.n)) t = LIST_NEXT(t, of_kind);
+  return t;
+}
+
 /* Only counts if `id` is NULL. */
 static size_t reach(struct channels *all, const struct pubsub_item *news, const struct message_id *id,
                     enum audience to) {
   const bool posts = id != NULL;
   struct posting p = {posts ? message_create(news, id) : NULL, to, posts && id->publisher == EVENT_PUBLISHER, 0};
-  const struct topic_name name = name_of(news);
   pthread_mutex_lock(&all->mu);
-  if (posts && all->backlog.until_ms && to != DIRECT) backlog_add(all, p.message, to);
+  if (posts && all->backlog.until_ms && to != DIRECT) message_backlog_add(all, p.message, to);
   if (posts && id->publisher == EVENT_PUBLISHER) all->last_event = id->sequence;
   if (posts && to & LISTENERS)
     *(id->publisher == EVENT_PUBLISHER ? &all->origins.event_ms : &all->origins.message_ms) = all->now_ms();
-  const struct topic *t = find(&all->tree, &name);
-  size_t n = t ? subscriptions_in(t, to) : 0;
-  if (t && posts) add_to_inboxes(all, t, &p);
-  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t && name.kind == TOPIC_CHANNEL; t = LIST_NEXT(t, of_kind)) {
-    if (!resp_glob(t->bytes, t->name.n, news->channel, news->channel_n)) continue;
+  size_t n = 0;
+  for (const struct topic *t = NULL; (t = channels_next_match(all, news, t));) {
     n += subscriptions_in(t, to);
     if (posts) add_to_inboxes(all, t, &p);
   }
-  count_kept(all);
+  channels_count_kept(all);
   if (p.ticket) all->ticket = p.ticket; /* last, so that a loop that reads it finds all its subscribers woken */
   pthread_mutex_unlock(&all->mu);
   message_unref(p.message);
@@ -509,223 +258,40 @@ void *channels_next_woken(struct channels *all, unsigned loop) {
   return who ? who->owner : NULL;
 }
 
-bool subscriber_collect(struct subscriber *who, hear_fn hear) {
+bool subscriber_collect(struct subscriber *who, hear_fn hear, report_fn report) {
   struct line *line = &who->all->lines[who->loop];
   pthread_mutex_lock(&who->all->mu);
   struct inbox in = who->inbox;
   who->inbox = (struct inbox){0};
-  const struct message_id gaps = who->gaps;
-  const bool reports = hear && who->set_reset && who->gaps_changed;
+  const struct gap_report gaps = who->gaps;
+  const bool reports = report && who->set_reset && who->gaps_changed;
   who->gaps_changed = false;
-  who->gaps.attempt = who->gaps.user = 0;
+  who->gaps.missed = who->gaps.earlier = 0;
   if (who->woken) {
     TAILQ_REMOVE(&line->woken, who, in_line);
     atomic_fetch_sub(&line->count, 1);
   }
   who->woken = false;
   pthread_mutex_unlock(&who->all->mu);
-  if (reports && !hear(who->owner, NULL, NULL, &gaps)) in.lost = true;
+  if (reports && !report(who->owner, &gaps)) in.lost = true;
   return inbox_drain(&in, hear, who->owner);
-}
-
-bool channels_backlog_was_opened(struct channels *all) {
-  return atomic_load(&all->backlog_was_opened);
-}
-
-void channels_open_backlog(struct channels *all, uint64_t position) {
-  pthread_mutex_lock(&all->mu);
-  if (!atomic_exchange(&all->backlog_was_opened, true)) {
-    all->backlog.until_ms = all->now_ms() + BACKLOG_MS;
-    all->backlog.before = all->origins;
-    all->backlog.position = greatest(position, all->last_event);
-  }
-  pthread_mutex_unlock(&all->mu);
-}
-
-void channels_expire_backlog(struct channels *all) {
-  const uint64_t until_ms = all->backlog.until_ms;
-  if (!until_ms || all->now_ms() < until_ms) return;
-  pthread_mutex_lock(&all->mu);
-  backlog_close(&all->backlog);
-  count_kept(all);
-  pthread_mutex_unlock(&all->mu);
-}
-
-/* ---- messages that a crash would lose -------------------------------------------------------------- */
-
-static void set_resets(struct subscriber *who, bool resets) {
-  if (atomic_exchange(&who->resets, resets) != resets) who->set_reset(who->socket, resets);
-}
-
-void subscriber_set_unsent(struct subscriber *who, bool unsent) {
-  if (!who->set_reset || (!unsent && !who->resets)) return;
-  pthread_mutex_lock(&who->all->mu);
-  const struct announcement *oldest = TAILQ_FIRST(&who->all->announcements);
-  set_resets(who, unsent || who->woken || (oldest && oldest->number <= who->announced));
-  pthread_mutex_unlock(&who->all->mu);
-}
-
-static void visit_topic(const struct topic *t, void (*visit)(struct subscriber *, void *), void *arg) {
-  for (const struct subscription *sub = LIST_FIRST(&t->subscriptions); sub; sub = LIST_NEXT(sub, of_topic))
-    if (sub->who->set_reset) visit(sub->who, arg);
-}
-
-/* Visits the message's listeners that get reports of gaps. */
-static void visit_listeners(struct channels *all, const struct pubsub_item *m,
-                            void (*visit)(struct subscriber *, void *), void *arg) {
-  const struct topic_name name = name_of(m);
-  pthread_mutex_lock(&all->mu);
-  const struct topic *t = find(&all->tree, &name);
-  if (t && t->routed) visit_topic(t, visit, arg);
-  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t && name.kind == TOPIC_CHANNEL; t = LIST_NEXT(t, of_kind))
-    if (t->routed && resp_glob(t->bytes, t->name.n, m->channel, m->channel_n)) visit_topic(t, visit, arg);
-  pthread_mutex_unlock(&all->mu);
-}
-
-struct announcing {
-  struct announcement *announcement;
-  bool failed;
-};
-
-static void announce_to(struct subscriber *who, void *arg) {
-  struct announcing *a = arg;
-  if (!a->announcement && (a->announcement = malloc(sizeof *a->announcement))) {
-    a->announcement->number = ++who->all->announced;
-    TAILQ_INSERT_TAIL(&who->all->announcements, a->announcement, by_age);
-  }
-  a->failed |= !a->announcement;
-  if (a->failed) return;
-  who->announced = greatest(who->announced, a->announcement->number);
-  set_resets(who, true);
-}
-
-int channels_announce(struct channels *all, const struct pubsub_item *m, struct announcement **announcement) {
-  struct announcing a = {*announcement, false};
-  if (channels_backlog_was_opened(all)) visit_listeners(all, m, announce_to, &a); /* or no router has connected */
-  *announcement = a.announcement;
-  return a.failed ? dw_fail_nomem(sizeof **announcement) : DW_OK;
-}
-
-void channels_end_announcement(struct channels *all, struct announcement *a) {
-  pthread_mutex_lock(&all->mu);
-  TAILQ_REMOVE(&all->announcements, a, by_age);
-  pthread_mutex_unlock(&all->mu);
-  free(a);
-}
-
-static void report_missed(struct subscriber *who, void *arg) {
-  (void)arg;
-  note_gaps(who, 0, MISSED_MESSAGES);
-  wake_subscriber(who);
-}
-
-void channels_abandon(struct channels *all, const struct pubsub_item *m) {
-  visit_listeners(all, m, report_missed, NULL);
-}
-
-/* ---- tickets --------------------------------------------------------------------------------------- */
-
-uint64_t channels_ticket(struct channels *all) {
-  return all->ticket;
-}
-
-static bool lines_have_sent(struct channels *all, uint64_t ticket) {
-  for (const struct line *line = all->lines; line < all->lines + all->loops; line++) {
-    const uint64_t sent = line->sent;
-    if (sent < ticket && sent < line->posted) return false;
-  }
-  return true;
-}
-
-bool channels_are_sent(struct channels *all, uint64_t ticket, unsigned loop) {
-  if (lines_have_sent(all, ticket)) return true;
-  all->lines[loop].waits = true;
-  return lines_have_sent(all, ticket); /* the other loop may have looked at `waits` just before */
-}
-
-void channels_begin_sending(struct channels *all, unsigned loop) {
-  all->lines[loop].collected = all->ticket;
-}
-
-void channels_end_sending(struct channels *all, unsigned loop) {
-  struct line *line = &all->lines[loop];
-  if (line->sent != line->collected) {
-    line->sent = line->collected;
-    for (unsigned i = 0; i < all->loops; i++)
-      if (atomic_exchange(&all->lines[i].waits, false)) all->wake(all->arg, i);
-  }
-  /* A message for a subscriber that was already woken has not woken the loop. */
-  if (line->posted > line->collected) all->wake(all->arg, loop);
 }
 
 /* ---- subscribers ----------------------------------------------------------------------------------- */
 
 struct subscriber *subscriber_create(struct channels *all, unsigned loop, void *owner) {
   struct subscriber *who = malloc(sizeof *who);
-  if (who) *who = (struct subscriber){.all = all, .loop = loop, .owner = owner, .gaps = {.publisher = GAP_REPORT}};
+  if (who) *who = (struct subscriber){.all = all, .loop = loop, .owner = owner};
   return who;
 }
 
-void subscriber_set_routed(struct subscriber *who, bool resumes, bool catches_up) {
-  who->routed = true;
-  who->resumes = resumes;
-  who->catches_up = catches_up;
-}
-
-void subscriber_report_gaps(struct subscriber *who, void (*set_reset)(int, bool), int socket) {
-  who->set_reset = set_reset;
-  who->socket = socket;
-}
-
-void subscriber_lacks_events(struct subscriber *who, uint64_t up_to_position) {
-  pthread_mutex_lock(&who->all->mu);
-  note_gaps(who, greatest(up_to_position, who->all->last_event), 0);
-  pthread_mutex_unlock(&who->all->mu);
-}
-
-void subscriber_release_standby(struct subscriber *who) {
-  pthread_mutex_lock(&who->all->mu);
-  release_standby(who);
-  count_kept(who->all);
-  pthread_mutex_unlock(&who->all->mu);
-}
-
-static void post_matches(struct subscriber *who, const struct backlog_entry *e) {
-  const struct pubsub_item *m = &e->message->news;
-  const struct topic_name name = name_of(m);
+void subscriber_post_matches(struct subscriber *who, struct message *m, enum audience to) {
+  const struct topic_name name = name_of(&m->news);
   const struct subscription *sub = find(&who->tree, &name);
-  if (sub) post(who, sub->topic, e->message, e->to);
+  if (sub) post(who, sub->topic, m, to);
   if (name.kind != TOPIC_CHANNEL) return;
   for (sub = LIST_FIRST(&who->subscriptions[TOPIC_PATTERN]); sub; sub = LIST_NEXT(sub, of_subscriber))
-    if (resp_glob(sub->name.bytes, sub->name.n, name.bytes, name.n)) post(who, sub->topic, e->message, e->to);
-}
-
-bool subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t purged, bool only_events) {
-  struct backlog *b = &who->all->backlog;
-  channels_expire_backlog(who->all);
-  pthread_mutex_lock(&who->all->mu);
-  who->catches_up = false;
-  const bool is_open = b->until_ms;
-  const struct last_origins *lost = is_open ? &b->before : &who->all->origins;
-  note_gaps(who, is_open ? b->position : 0,
-            (lost->message_ms >= since_ms ? MISSED_MESSAGES : 0u) | (lost->event_ms >= since_ms ? MISSED_EVENTS : 0u));
-  unsigned earlier = (lost->message_ms ? MISSED_MESSAGES : 0u) | (lost->event_ms ? MISSED_EVENTS : 0u);
-  const struct backlog_entry *entries = (const void *)b->entries.data;
-  for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) {
-    const struct message_id *id = &entries[i].message->id;
-    const bool is_event = id->publisher == EVENT_PUBLISHER;
-    const bool is_due = entries[i].at_ms >= since_ms && (is_event || !only_events);
-    if (!is_due && entries[i].to & LISTENERS) earlier |= is_event ? MISSED_EVENTS : MISSED_MESSAGES;
-    if (is_due && (!is_event || id->sequence > purged))
-      post_matches(who, &entries[i]);
-    else if (is_event)
-      note_gaps(who, id->sequence, is_due && entries[i].to & LISTENERS ? MISSED_EVENTS : 0);
-  }
-  who->gaps.user = earlier;
-  who->gaps_changed |= earlier != 0;
-  count_kept(who->all);
-  pthread_mutex_unlock(&who->all->mu);
-  return is_open;
+    if (resp_glob(sub->name.bytes, sub->name.n, name.bytes, name.n)) post(who, sub->topic, m, to);
 }
 
 static bool join(struct subscription *sub, struct subscriber *who, const struct topic_name *name) {
@@ -778,7 +344,7 @@ void subscriber_free(struct subscriber *who) {
   for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
     for (const struct topic_name *name; (name = subscriber_next(who, kind, NULL));) subscriber_remove(who, name);
   subscriber_release_standby(who);
-  (void)subscriber_collect(who, NULL);
+  (void)subscriber_collect(who, NULL, NULL);
   free(who);
 }
 

@@ -19,6 +19,7 @@
 #include "replication/server/resp/notify/notify.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/pubsub/recovery.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
@@ -193,18 +194,25 @@ void delivery_end_push(struct conn *c) {
   conn_dirty(c);
 }
 
+static void push_id_frame(struct conn *c, const uint8_t bytes[MESSAGE_ID_BYTES]) {
+  resp_push(&c->output.buf, c->proto, 2);
+  resp_bulk_str(&c->output.buf, "id");
+  resp_bulk(&c->output.buf, bytes, MESSAGE_ID_BYTES);
+}
+
 static void push_id(struct conn *c, const struct message_id *id) {
   uint8_t bytes[MESSAGE_ID_BYTES];
   message_id_encode(id, bytes);
-  resp_push(&c->output.buf, c->proto, 2);
-  resp_bulk_str(&c->output.buf, "id");
-  resp_bulk(&c->output.buf, bytes, sizeof bytes);
+  push_id_frame(c, bytes);
 }
 
-static bool report_gaps(struct conn *c, const struct message_id *gaps) {
+static bool report_gaps(void *conn, const struct gap_report *gaps) {
+  struct conn *c = conn;
   if (c->quit || !c->pubsub.wants_gaps) return true;
   if (!delivery_begin_push(c, MESSAGE_FRAMING_BYTES)) return false;
-  push_id(c, gaps);
+  uint8_t bytes[MESSAGE_ID_BYTES];
+  gap_report_encode(gaps, bytes);
+  push_id_frame(c, bytes);
   delivery_end_push(c);
   return !resp_lost();
 }
@@ -212,10 +220,9 @@ static bool report_gaps(struct conn *c, const struct message_id *gaps) {
 static bool hear(void *conn, const struct topic_name *pattern, const struct pubsub_item *m,
                  const struct message_id *id) {
   struct conn *c = conn;
-  if (!m) return report_gaps(c, id);
   /* The timer may not have dropped this standby event yet. */
   if (c->listens && id->publisher == EVENT_PUBLISHER && id->attempt && id->sequence <= purged_position(c->s))
-    return report_gaps(c, &(struct message_id){.publisher = GAP_REPORT, .sequence = id->sequence});
+    return report_gaps(c, &(struct gap_report){.lacks_events = id->sequence});
   const size_t bytes = MESSAGE_FRAMING_BYTES + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
   struct slice key;
   if (c->quit) return true; /* nothing may follow the connection's last reply */
@@ -256,7 +263,7 @@ bool delivery_collect(struct conn *c) {
   check_permissions(c);
   struct subscriber *who = c->pubsub.subscriber;
   if (who && c->pubsub.resumes_ms && server_role(c->s) == DW_PRIMARY) subscriber_release_standby(who);
-  if (who && !subscriber_collect(who, hear)) delivery_disconnect_slow(c);
+  if (who && !subscriber_collect(who, hear, report_gaps)) delivery_disconnect_slow(c);
   return !c->closing;
 }
 

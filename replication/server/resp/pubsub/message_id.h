@@ -8,9 +8,7 @@
  * comes from a node that has not logged its commit, so that the former primary may have sent it too. Its user is
  * one more than the term of the commit's epoch, or 0 from earlier releases.
  *
- * An ID with the publisher GAP_REPORT has no message. It goes only to a listener that has sent RESUMES GAPS. Its
- * sequence is the position up to which the node may lack the listener's keyspace events, and its attempt is a set of
- * enum missed. Its user is another such set, for what originated before the time that RESUMES gave. */
+ * The publisher GAP_REPORT is reserved for gap_report.h. */
 #ifndef DW_RESP_PUBSUB_MESSAGE_ID_H
 #define DW_RESP_PUBSUB_MESSAGE_ID_H
 
@@ -22,9 +20,6 @@
 #define EVENT_INDEX_MAX 0xffffu
 #define PUBLISH_REPEAT_MS 60000u /* a PUBLISH is not repeated later than this after it was first sent */
 #define SEEN_MESSAGES_MS (2ull * PUBLISH_REPEAT_MS) /* a message is remembered for one to two such periods */
-
-/* What has originated on the node, and has not reached the listener. */
-enum missed { MISSED_MESSAGES = 1, MISSED_EVENTS = 2 };
 
 /* It is zeroed for a message without an ID. */
 struct message_id {

@@ -1,6 +1,6 @@
 /* The memory of standby events and of the backlog. */
 #include "replication/server/resp/memory_budget.h"
-#include "replication/server/resp/pubsub/channels.h"
+#include "replication/server/resp/pubsub/recovery.h"
 #include "tests/support/check_main.h"
 #include "wal/base/status.h"
 
@@ -65,7 +65,7 @@ START_TEST(standby_events_are_counted_and_the_newest_stay) {
   ck_assert_uint_gt(budget.used, SHARE / 4);
   for (uint8_t i = 0; i < LISTENERS; i++) {
     subscriber_release_standby(all[i]);
-    ck_assert(subscriber_collect(all[i], hear));
+    ck_assert(subscriber_collect(all[i], hear, NULL));
     ck_assert(last[i] == 1000 || (_i && !last[i] && i < LISTENERS - 1));
     subscriber_free(all[i]);
   }
