@@ -75,8 +75,10 @@ void gaps_check_classes(struct client *c) {
   if (s->source.process && old->process == s->source.process) s->source.classes = old->event_classes;
   if (!primary_is_up(v) || event_setting_pending(c->router, v->primary)) return;
   const struct node_facts *n = &v->nodes[v->primary];
-  if (lacks_classes(s, n)) gaps_close_if_missed(c, MISSED_EVENTS);
+  const bool is_unknown = s->source.exists && old != n && !(s->source.process && n->process);
+  if (is_unknown || lacks_classes(s, n)) gaps_close_if_missed(c, MISSED_EVENTS);
   if (old != n && old->up && old->is_primary) return; /* its next probe may show classes that it got at the end */
+  s->source.exists = true;
   s->source.node = v->primary;
   s->source.process = n->process;
   s->source.classes = n->event_classes;

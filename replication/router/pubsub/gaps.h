@@ -22,7 +22,8 @@ void gaps_check_standby(struct client *c, const struct listener *l);
 bool gaps_await_proof(const struct client *c, int node);
 /* A primary that has come and gone without a listener cannot report what was missed. `primary` may be NULL. */
 void gaps_check_succession(struct client *c, const struct listener *primary);
-/* A new primary must have published all classes of events that the last one did, from the client's position on. */
+/* A new primary must have published all classes of events that the last one did, from the client's position on. Both
+ * must be of a release that reports them. */
 void gaps_check_classes(struct client *c);
 /* `position` is 0 unless the node has answered as the primary. `answering`: the mark ends the answer to a request. */
 void gaps_take_mark(struct client *c, int node, uint64_t position, bool answering);

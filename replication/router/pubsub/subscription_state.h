@@ -1,4 +1,4 @@
-/* The state of a subscriber, which subscriptions.c, events.c and gaps.c share. See subscriptions.h. */
+/* The state of a subscriber, which subscriptions.c, commits.c and gaps.c share. See subscriptions.h. */
 #ifndef DW_ROUTER_SUBSCRIPTION_STATE_H
 #define DW_ROUTER_SUBSCRIPTION_STATE_H
 
@@ -34,6 +34,12 @@ struct listener {
   bool waits;      /* its next message waits for another listener */
 };
 
+/* A commit whose keyspace event or message the client has had. */
+struct heard_commit {
+  uint64_t epoch;    /* whose log has it; 0: there is no such commit */
+  uint64_t position; /* 0 if the node's release does not tell it together with the term */
+};
+
 struct subscriptions {
   struct channels *channels;
   struct subscriber *confirmed;
@@ -54,11 +60,8 @@ struct subscriptions {
   uint64_t standby_end;  /* that of the last standby event that it has had */
   int standby_node;      /* which has sent it */
   uint64_t marked_epoch; /* events_end is a position in the log of this epoch */
-  struct {
-    uint64_t epoch;    /* whose log has its commit; 0: the client has had no event */
-    uint64_t position; /* 0 from a node whose release gives none */
-  } last_event;
-  bool awaits_probe;         /* an event waits for news of the epoch of its node */
+  struct heard_commit last_event, last_script;
+  bool awaits_probe;         /* a message waits for news of the epoch of its node */
   uint64_t subscribed_ms;    /* when it last added a subscription */
   uint64_t next_position_ms; /* the earliest time to ask the primary for its position again */
   struct {
@@ -66,6 +69,7 @@ struct subscriptions {
     bool incomplete;      /* a node has been without one since */
   } listened;
   struct {
+    bool exists;
     int node;
     uint64_t process; /* 0: unknown */
     uint32_t classes;

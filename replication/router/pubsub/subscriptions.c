@@ -6,7 +6,7 @@
 #include "replication/client/request.h"
 #include "replication/protocol/pubsub_sharded.h"
 #include "replication/router/client.h"
-#include "replication/router/pubsub/events.h"
+#include "replication/router/pubsub/commits.h"
 #include "replication/router/pubsub/gaps.h"
 #include "replication/router/pubsub/pubsub_frame.h"
 #include "replication/server/resp/exec/closing.h"
@@ -149,7 +149,7 @@ static void close_listener(struct client *c, int node, uint64_t pause_ms) {
 }
 
 void subscriptions_forget_cluster(struct client *c) {
-  events_forget_cluster(c);
+  commits_forget_cluster(c);
   c->subscriptions->listened.term = 0;
   for (int node = 0; node < (int)ROUTER_NODES; node++)
     if (listener_at(c, node)) close_listener(c, node, 0);
@@ -258,7 +258,8 @@ static bool is_event(const struct listener *l, const struct pubsub_frame *frame)
 
 static bool admit(struct client *c, const struct listener *l, const struct pubsub_frame *frame) {
   if (!l->resumes) c->subscriptions->events_end = 0; /* its events have no positions */
-  if (is_event(l, frame)) return events_admit(c, l);
+  if (is_event(l, frame)) return commits_admit_event(c, l);
+  if (l->id.publisher == SCRIPT_PUBLISHER) return commits_admit_message(c, l);
   const int rc = l->id.publisher ? seen_messages_add(&c->subscriptions->seen, &l->id) : DW_OK;
   c->wire.out_of_memory |= rc == DW_NO_MEMORY;
   return rc == DW_OK;
@@ -311,7 +312,7 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     l->waits = true;
     return false;
   }
-  if (is_event(l, &frame) && events_await_probe(c, l)) {
+  if ((is_event(l, &frame) || l->id.publisher == SCRIPT_PUBLISHER) && commits_await_probe(c, l)) {
     l->waits = s->awaits_probe = true;
     return false;
   }
@@ -394,7 +395,7 @@ void subscriptions_run(struct client *c) {
   struct subscriptions *s = c->subscriptions;
   const struct router_view *v = &c->router->v;
   const int first = s->relayed;
-  events_follow_epochs(c);
+  commits_follow_epochs(c);
   s->awaits_probe = false;
   read_listener(c, first);
   for (int node = 0; node < (int)v->node_count; node++) /* a former primary has the older messages */

@@ -6,7 +6,7 @@
  * is answered after all earlier messages) drains the first, which keeps the messages in order.
  *
  * After a crash, a node sends a listener what it may have missed (DW.ROUTED RESUMES, resp/pubsub/recovery.h). Keyspace
- * events have positions, by which the router drops those that the former primary has sent (events.h).
+ * events have positions, by which the router drops those that the former primary has sent (commits.h).
  *
  * The client is disconnected if a gap cannot be excluded (gaps.h).
  *

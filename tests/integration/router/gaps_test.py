@@ -35,11 +35,12 @@ class ResettingRelay(Relay):
 
 
 class EarlierRelease(Relay):
-    """Makes the node look like one that cannot report gaps."""
+    """Makes the node look like one that reports neither gaps nor its classes of events."""
 
     def copy(self, source, target):
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 20):
+                data = re.sub(rb"dw(_process:|_event_classes:)", rb"xx\1", data)
                 target.sendall(data.replace(b"dw_router_protocol:5", b"dw_router_protocol:3"))
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
@@ -283,6 +284,14 @@ def an_earlier_release_keeps_subscribers_only_in_a_switchover(processes):
     expect_closed(router, subscriber)
 
 
+def a_switchover_from_an_earlier_release_closes_subscribers_of_events(processes):
+    nodes, _, router = relayed_cluster(processes, 2, EVENTS, kind=EarlierRelease)
+    subscriber = subscribe(router, SETS, *nodes)
+    nodes[1].call("CONFIG", "SET", "notify-keyspace-events", "Eg")
+    switch_over(*nodes)
+    expect_closed(router, subscriber)
+
+
 def trimmed_standby_events_close_their_subscriber(processes):
     nodes, relay, router = relayed_cluster(processes, 3, EVENTS, *SYNC)
     subscriber = subscribe(router, SETS)
@@ -324,6 +333,29 @@ def the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event(process
     expect_closed(router, dropped)
     writer.call("SET", "kept", 2)
     expect(kept, "set")
+
+
+def the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message(processes):
+    if not has_lua():
+        return
+    nodes, relay, router = relayed_cluster(processes, 2)
+    dropped, kept = (subscribe(router, channel, *nodes) for channel in ("dropped", "kept"))
+    script, writer = "redis.call('INCR', 'n') return redis.call('PUBLISH', ARGV[1], 'a')", Raw(router)
+    writer.call("EVAL", script, 0, "kept")
+    expect(kept, "a")
+    nodes[1].await_lsn("applied_lsn", nodes[0].status()["commit_lsn"])
+    nodes[1].stop()
+    relay.mute_from(b"dropped")
+    writer.send(("EVAL", script, 0, "dropped"))
+    expect(dropped, "a")
+    nodes[0].kill()
+    nodes[1].start()
+    await_("the subscriptions on that node", lambda: len(nodes[1].call("PUBSUB", "CHANNELS")) == 2)
+    dabbawal("promote", nodes[1].address, "--force")
+    writer.expect(":")
+    expect_closed(router, dropped)
+    writer.call("EVAL", script, 0, "kept")
+    expect(kept, "a")
 
 
 def a_restore_closes_a_subscriber_that_has_had_an_event(processes):
@@ -485,4 +517,5 @@ play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_li
      trimmed_standby_events_close_their_subscriber, standby_events_do_not_name_erased_keys, two_async_failovers_close_a_subscriber_of_dropped_events,
      the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event, a_restore_closes_a_subscriber_that_has_had_an_event,
      an_idle_subscriber_of_events_outlasts_the_list_of_epochs, behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not,
-     a_router_that_trusts_no_end_closes_subscribers_after_a_crash)
+     a_router_that_trusts_no_end_closes_subscribers_after_a_crash, a_switchover_from_an_earlier_release_closes_subscribers_of_events,
+     the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message)

@@ -197,7 +197,9 @@ static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
 
 static bool take_id(struct conn *c, const struct cmd *cmd) {
   const struct message_id id = message_id_decode(cmd->argv[1], cmd->argl[1]);
-  if (!c->routed || !id.publisher || id.publisher == EVENT_PUBLISHER || id.publisher == GAP_REPORT) return false;
+  const bool is_reserved =
+      id.publisher == EVENT_PUBLISHER || id.publisher == GAP_REPORT || id.publisher == SCRIPT_PUBLISHER;
+  if (!c->routed || !id.publisher || is_reserved) return false;
   c->pubsub.id = id;
   c->pubsub.id.user = auth_user_id(c);
   return true;

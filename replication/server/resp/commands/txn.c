@@ -193,7 +193,7 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
     return HANDLE_LATER;
   }
   const bool later = read_later(c, rc);
-  if (rc == DW_OK) delivery_publish_job(c, j);
+  if (rc == DW_OK) delivery_publish_job(c, j, 0);
   if (rc == DW_OK && j->news.len) delivery_after_publish(c);
   if (rc && !later) reply_rc(c, rc, dw_error());
   if (rc == DW_OK && j->selects) c->db = j->selected;

@@ -165,7 +165,7 @@ void large_command_free(struct conn *c) {
 
 static void after(struct work *w) {
   const struct large_command *k = (struct large_command *)w;
-  if (k->rc == DW_OK && k->bytes_needed <= k->room) delivery_publish_job(w->c, k->job);
+  if (k->rc == DW_OK && k->bytes_needed <= k->room) delivery_publish_job(w->c, k->job, 0);
   if (k->rc && k->error.in_doubt) delivery_abandon_job(k->job);
   w->c->input.pinned = false;
   w->c->current.large_command = (struct large_command *)w; /* a closing connection frees it, too */

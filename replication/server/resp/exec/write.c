@@ -89,7 +89,7 @@ int queue_message(struct conn *c, const struct pubsub_item *m) {
 
 /* Also for a client that is gone: its writes were done, too. */
 static void publish(struct conn *c, struct pending_write *p) {
-  if (p->job && p->rc == DW_OK) delivery_publish_job(c, p->job);
+  if (p->job && p->rc == DW_OK) delivery_publish_job(c, p->job, p->token.source ? p->lsn : 0);
   if (p->job && p->rc && p->lsn) delivery_abandon_job(p->job);
   if (!p->publishes) return;
   if (delivery_refuses(c)) {

@@ -87,11 +87,23 @@ size_t delivery_publish(struct conn *c, const struct pubsub_item *m, const struc
   return reached;
 }
 
-void delivery_publish_job(struct conn *c, const struct job *j) {
-  struct message_id id = j->message_id;
+/* The node may have begun to follow a later epoch since the commit. */
+static struct message_id script_id(const struct resp_server *s, dw_lsn lsn) {
+  struct epoch_record epochs[4];
+  const size_t count = engine_last_epochs(s->e, epochs, sizeof epochs / sizeof *epochs);
+  size_t i = 0;
+  while (i < count && epochs[i].start.lsn >= lsn) i++;
+  const uint32_t term = i < count ? (uint32_t)epoch_term(epochs[i].epoch) + 1 : 0;
+  return (struct message_id){SCRIPT_PUBLISHER, event_position(lsn, 0), 0, term};
+}
+
+void delivery_publish_job(struct conn *c, const struct job *j, dw_lsn token_lsn) {
+  const bool names_commit = j->news.len && c->routed && token_lsn && !j->message_id.publisher;
+  struct message_id id = names_commit ? script_id(c->s, token_lsn) : j->message_id;
   struct pubsub_item m;
   if (!j->repeats_messages) id.attempt = 0; /* no earlier attempt has committed, so none has published */
-  for (size_t at = 0; pubsub_item_next(&j->news, &at, &m) == DW_OK; id.sequence++) delivery_publish(c, &m, &id);
+  for (size_t at = 0; pubsub_item_next(&j->news, &at, &m) == DW_OK; id.sequence += !names_commit)
+    delivery_publish(c, &m, &id);
 }
 
 void delivery_abandon_job(const struct job *j) {
@@ -217,6 +229,11 @@ static bool report_gaps(void *conn, const struct gap_report *gaps) {
   return !resp_lost();
 }
 
+static bool takes_id(const struct conn *c, const struct message_id *id) {
+  if (id->publisher == EVENT_PUBLISHER) return c->pubsub.resumes_ms;
+  return id->publisher == SCRIPT_PUBLISHER ? c->pubsub.wants_gaps : id->publisher != 0;
+}
+
 static bool hear(void *conn, const struct topic_name *pattern, const struct pubsub_item *m,
                  const struct message_id *id) {
   struct conn *c = conn;
@@ -228,7 +245,7 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct pubs
   if (c->quit) return true; /* nothing may follow the connection's last reply */
   if (key_of_event(m, &key) && !auth_may_read_key(c, key.data, key.n)) return true;
   if (!keeps_up(c, bytes) || !delivery_begin_push(c, bytes)) return false;
-  if (c->listens && id->publisher && (id->publisher != EVENT_PUBLISHER || c->pubsub.resumes_ms)) push_id(c, id);
+  if (c->listens && takes_id(c, id)) push_id(c, id);
   resp_push(&c->output.buf, c->proto, pattern ? 4 : 3);
   resp_bulk_str(&c->output.buf, pattern ? "pmessage" : pubsub_is_sharded(m) ? "smessage" : "message");
   if (pattern) resp_bulk(&c->output.buf, pattern->bytes, pattern->n);

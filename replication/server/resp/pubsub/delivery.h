@@ -41,7 +41,8 @@ int repeat_transaction_messages(struct job *);
 /* Call the following functions on the connection's loop. */
 /* Returns the number of matching subscriptions on this node. */
 size_t delivery_publish(struct conn *, const struct pubsub_item *, const struct message_id *);
-void delivery_publish_job(struct conn *, const struct job *); /* call after it has committed */
+/* Call after it has committed. `token_lsn` is the LSN of that commit, or 0 if the job has no token. */
+void delivery_publish_job(struct conn *, const struct job *, dw_lsn token_lsn);
 /* Call if it may have committed. Its messages are not published, so the routers disconnect their subscribers. */
 void delivery_abandon_job(const struct job *);
 void delivery_open_backlog(struct resp_server *);                   /* call when a router connects */

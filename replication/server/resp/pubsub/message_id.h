@@ -8,6 +8,9 @@
  * comes from a node that has not logged its commit, so that the former primary may have sent it too. Its user is
  * one more than the term of the commit's epoch, or 0 from earlier releases.
  *
+ * Other messages of a job that a router may repeat, such as a script, have the publisher SCRIPT_PUBLISHER. They have
+ * the position and the term of their commit, like an event. Only a listener that has sent RESUMES GAPS gets these IDs.
+ *
  * The publisher GAP_REPORT is reserved for gap_report.h. */
 #ifndef DW_RESP_PUBSUB_MESSAGE_ID_H
 #define DW_RESP_PUBSUB_MESSAGE_ID_H
@@ -17,6 +20,7 @@
 #define MESSAGE_ID_BYTES 28u
 #define EVENT_PUBLISHER 2u /* the publishers of routers are odd */
 #define GAP_REPORT 4u
+#define SCRIPT_PUBLISHER 6u
 #define EVENT_INDEX_MAX 0xffffu
 #define PUBLISH_REPEAT_MS 60000u /* a PUBLISH is not repeated later than this after it was first sent */
 #define SEEN_MESSAGES_MS (2ull * PUBLISH_REPEAT_MS) /* a message is remembered for one to two such periods */
