@@ -34,17 +34,18 @@ void publishes_release_id(struct client *c) {
   c->publisher = 0;
 }
 
+static bool is_remembered(const struct router *r, const struct request *q) {
+  return q->sequence && r->now_us / 1000 < q->sequence / 1000000 + PUBLISH_REPEAT_MS;
+}
+
 static void put_id(struct client *c, struct request *q) {
   const uint64_t number = next_number(c->router);
-  if (!q->attempts.maybe_done) q->sequence = number;
+  /* A refused message keeps its number, or subscribers would take the repeats behind it for duplicates. */
+  if (!q->attempts.maybe_done && !is_remembered(c->router, q)) q->sequence = number;
   uint8_t id[MESSAGE_ID_BYTES];
   message_id_encode(&(struct message_id){c->publisher, q->sequence, q->attempts.maybe_done ? number : 0, 0}, id);
   struct wire *w = &c->links[c->node]->wire;
   if (resp_bulk(&w->out, id, sizeof id)) w->out_of_memory = true;
-}
-
-static bool is_remembered(const struct router *r, const struct request *q) {
-  return q->sequence && r->now_us / 1000 < q->sequence / 1000000 + PUBLISH_REPEAT_MS;
 }
 
 void publishes_number_transaction(struct client *c, struct request *q) {

@@ -137,6 +137,7 @@ struct conn_pubsub {
   struct message_id id;          /* of the PUBLISH that is running, or of the open transaction */
   uint64_t ticket;               /* its replies wait for channels_are_sent; 0: they do not */
   uint64_t resumes_ms;           /* of a listener: from when it wants the backlog; 0: it has not sent RESUMES */
+  bool awaits_repeat;            /* a router will send a message again, which later ones must not overtake */
   bool wants_gaps;               /* it has sent RESUMES GAPS */
 };
 

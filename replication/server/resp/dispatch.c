@@ -110,8 +110,7 @@ void conn_mark_retryable(struct conn *c, struct buf *out, size_t at) {
   c->quit = true;      /* later commands must not overtake the retry */
 }
 
-/* True if another node, or this one a little later, may accept the command. */
-static bool router_may_retry(const struct conn *c, int rc) {
+bool router_may_retry(const struct conn *c, int rc) {
   /* Overload is decided before the token is looked up, so it says nothing about an earlier attempt. The limit on long
    * replies stops the stream, because only the router can still hold that write. */
   if (rc == DW_OVERLOADED) return c->repeats || c->write_stream.stopped;

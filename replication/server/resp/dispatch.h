@@ -42,5 +42,7 @@ bool may_count(struct conn *, enum handled *h);
 void conn_wrote(struct conn *, dw_lsn);
 /* Tells a router that a retry may overcome the error at offset `at` of `out`. Does nothing for other clients. */
 void conn_mark_retryable(struct conn *, struct buf *out, size_t at);
+/* True if another node, or this one a little later, may accept a command that has failed with this status. */
+bool router_may_retry(const struct conn *, int rc);
 
 #endif

@@ -202,6 +202,21 @@ def a_commit_in_doubt_closes_the_subscribers_of_its_messages(processes):
     expect_closed(router, subscriber)
 
 
+def a_transaction_does_not_overtake_the_repeat_of_one_in_doubt(processes):
+    nodes, router = cluster(processes, 2, *SYNC)
+    subscriber, writer = subscribe(router, "news"), Raw(router)
+    writer.call("SET", "n", 0)
+    nodes[1].freeze()
+    for text, timeout in (("a", "1s"), ("b", "1h")):
+        nodes[0].call("CONFIG", "SET", "ack-timeout", timeout)
+        end = nodes[0].status()["durable_lsn"]
+        writer.send("MULTI", "INCR n", f"PUBLISH news {text}", "EXEC", f"PUBLISH news {text.upper()}")
+        await_("the write or a repeat", lambda end=end: nodes[0].status()["durable_lsn"] > end or router.status()["retries"])
+    await_("the first one to time out", lambda: router.status()["retries"])
+    nodes[1].thaw()
+    expect(subscriber, *"aAbB")
+
+
 def a_restart_closes_a_subscriber_that_lacks_events(processes):
     (node,), relay, router = relayed_cluster(processes, 1, EVENTS)
     behind, current, news = subscribe(router, SETS), subscribe(router, SETS), subscribe(router, "news")
@@ -356,6 +371,25 @@ def the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message(proc
     expect_closed(router, dropped)
     writer.call("EVAL", script, 0, "kept")
     expect(kept, "a")
+
+
+def the_repeat_of_a_dropped_transaction_publishes_once(processes):
+    nodes, relay, router = relayed_cluster(processes, 2)
+    subscriber, writer = subscribe(router, "news", *nodes), Raw(router)
+    writer.call("SET", "n", 0)
+    nodes[1].await_lsn("applied_lsn", nodes[0].status()["commit_lsn"])
+    nodes[1].stop()
+    writer.pipeline("MULTI", "PUBLISH news a", "INCR n", "PUBLISH news b")
+    relay.mute_from(b"EXEC")
+    writer.send("EXEC")
+    expect(subscriber, *"ab")
+    nodes[0].kill()
+    nodes[1].start()
+    await_("the subscription on that node", lambda: nodes[1].call("PUBSUB", "NUMSUB", "news")[1])
+    dabbawal("promote", nodes[1].address, "--force")
+    assert writer.reply()[1] == 1
+    writer.call("PUBLISH", "news", "end")
+    expect(subscriber, "end")
 
 
 def a_restore_closes_a_subscriber_that_has_had_an_event(processes):
@@ -518,4 +552,5 @@ play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_li
      the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event, a_restore_closes_a_subscriber_that_has_had_an_event,
      an_idle_subscriber_of_events_outlasts_the_list_of_epochs, behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not,
      a_router_that_trusts_no_end_closes_subscribers_after_a_crash, a_switchover_from_an_earlier_release_closes_subscribers_of_events,
-     the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message)
+     the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message, the_repeat_of_a_dropped_transaction_publishes_once,
+     a_transaction_does_not_overtake_the_repeat_of_one_in_doubt)

@@ -87,13 +87,24 @@ int queue_message(struct conn *c, const struct pubsub_item *m) {
   return rc;
 }
 
+/* A transaction that has committed publishes even after a change of role, so the messages before it must do so too. */
+static bool precedes_transaction(const struct conn *c, const struct pending_write *p) {
+  if (c->quit || c->pubsub.awaits_repeat) return false;
+  while ((p = p->next))
+    if (p->job && p->job->message_id.publisher) return true;
+  return false;
+}
+
 /* Also for a client that is gone: its writes were done, too. */
 static void publish(struct conn *c, struct pending_write *p) {
   if (p->job && p->rc == DW_OK) delivery_publish_job(c, p->job, p->token.source ? p->lsn : 0);
   if (p->job && p->rc && p->lsn) delivery_abandon_job(p->job);
+  if (p->job && p->rc && p->job->message_id.publisher && (c->closing || router_may_retry(c, p->rc)))
+    c->pubsub.awaits_repeat = true;
   if (!p->publishes) return;
-  if (delivery_refuses(c)) {
+  if (delivery_refuses(c) && !precedes_transaction(c, p)) {
     p->rc = DW_READ_ONLY;
+    c->pubsub.awaits_repeat = true;
     return;
   }
   struct pubsub_item m;

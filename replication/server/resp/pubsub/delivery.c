@@ -78,8 +78,8 @@ static void from_the_primary(struct resp_server *s) {
 size_t delivery_publish(struct conn *c, const struct pubsub_item *m, const struct message_id *id) {
   struct resp_server *s = c->s;
   /* Relay first, so that a local subscriber's response cannot overtake it. Followers may already have a repeat. */
-  if (!id->attempt) pubsub_relay_publish(s->delivery.node, m);
-  if (id->attempt) from_the_primary(s); /* the direct_filter must know what the former primary has relayed */
+  if (!message_is_repeat(id)) pubsub_relay_publish(s->delivery.node, m);
+  if (message_is_repeat(id)) from_the_primary(s); /* the direct_filter must know what the former primary has relayed */
   /* A router's request was accepted by a primary, even if the role has changed since. */
   if (!c->routed && server_role(s) != DW_PRIMARY) return channels_publish_unrouted(s->delivery.channels, m);
   const size_t reached = channels_publish(s->delivery.channels, m, id);
@@ -98,10 +98,13 @@ static struct message_id script_id(const struct resp_server *s, dw_lsn lsn) {
 }
 
 void delivery_publish_job(struct conn *c, const struct job *j, dw_lsn token_lsn) {
+  /* The router repeats this job too. Only a numbered transaction then publishes again, in the right order. */
+  if (c->pubsub.awaits_repeat && j->message_id.publisher) return;
+  if (c->pubsub.awaits_repeat) delivery_abandon_job(j);
   const bool names_commit = j->news.len && c->routed && token_lsn && !j->message_id.publisher;
   struct message_id id = names_commit ? script_id(c->s, token_lsn) : j->message_id;
   struct pubsub_item m;
-  if (!j->repeats_messages) id.attempt = 0; /* no earlier attempt has committed, so none has published */
+  if (id.attempt && !j->repeats_messages) id.attempt |= ATTEMPT_IS_NEW_RUN;
   for (size_t at = 0; pubsub_item_next(&j->news, &at, &m) == DW_OK; id.sequence += !names_commit)
     delivery_publish(c, &m, &id);
 }
@@ -127,7 +130,7 @@ void delivery_flushed(struct resp_loop *l) {
 }
 
 bool delivery_refuses(const struct conn *c) {
-  return c->routed && (c->quit || server_role(c->s) != DW_PRIMARY);
+  return c->routed && (c->quit || c->pubsub.awaits_repeat || server_role(c->s) != DW_PRIMARY);
 }
 
 /* A client that only publishes never gets READONLY. It would stay at a former primary, whose messages reach no other

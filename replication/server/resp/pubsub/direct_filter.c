@@ -25,7 +25,7 @@ bool direct_filter_admit(struct direct_filter *f, const struct pubsub_item *m, c
   if (!f->tables && !f->incomplete) f->tables = calloc(1, sizeof *f->tables);
   struct direct_tables *t = f->tables;
   f->incomplete = !t;
-  if (!t) return !id->attempt;
+  if (!t) return !message_is_repeat(id);
   if (now_ms >= t->period_end_ms) {
     t->current ^= 1;
     memset(t->delivered[t->current], 0, sizeof t->delivered[0]);
@@ -37,7 +37,7 @@ bool direct_filter_admit(struct direct_filter *f, const struct pubsub_item *m, c
   const bool same_publisher = id->publisher && last->id.publisher == id->publisher && last->id.user == id->user;
   /* A first attempt can still be waiting on the broken connection when its repeat arrives. */
   if (same_publisher && id->sequence <= last->id.sequence) return false;
-  if (id->attempt) {
+  if (message_is_repeat(id)) {
     if ((t->delivered[0][hash / 8] | t->delivered[1][hash / 8]) & bit) return false;
     if (!same_publisher && now_ms < last->until_ms) return false;
     *last = (struct last_repeat){*id, now_ms + SEEN_MESSAGES_MS};

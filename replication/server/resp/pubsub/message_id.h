@@ -21,6 +21,7 @@
 #define EVENT_PUBLISHER 2u /* the publishers of routers are odd */
 #define GAP_REPORT 4u
 #define SCRIPT_PUBLISHER 6u
+#define ATTEMPT_IS_NEW_RUN (1ull << 63) /* see message_is_repeat */
 #define EVENT_INDEX_MAX 0xffffu
 #define PUBLISH_REPEAT_MS 60000u /* a PUBLISH is not repeated later than this after it was first sent */
 #define SEEN_MESSAGES_MS (2ull * PUBLISH_REPEAT_MS) /* a message is remembered for one to two such periods */
@@ -32,6 +33,12 @@ struct message_id {
   uint64_t attempt;  /* 0, unless an earlier attempt may have been published; then it differs for each attempt */
   uint32_t user;     /* keeps a user from suppressing the messages of another */
 };
+
+/* False also for a repeated transaction whose earlier attempts are not in the node's log. If a failover has dropped
+ * one, only the routers can recognize its messages. */
+static inline bool message_is_repeat(const struct message_id *id) {
+  return id->attempt && !(id->attempt & ATTEMPT_IS_NEW_RUN);
+}
 
 /* Orders the events of all commits. It is the same on every node. */
 static inline uint64_t event_position(uint64_t lsn, size_t index) {
