@@ -91,7 +91,10 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   if (!same_epoch) {
     logger_line(r->log, DW_LOG_INFO, "the primary is %s, in epoch %llu", n->address, (unsigned long long)n->epoch);
     r->v.primary_changes += r->v.primary != NO_NODE;
-    for (size_t i = 0; i < r->v.node_count; i++) r->probes[i].goal_lsn = 0;
+    for (size_t i = 0; i < r->v.node_count; i++) {
+      r->probes[i].goal_lsn = 0;
+      r->v.nodes[i].listed = false; /* a new primary lists a node only once that has connected */
+    }
   }
   if (!same_epoch || !was_up || index != r->v.primary) read_point_primary_found(&r->v.point, same_epoch);
   r->v.point.wanted |= r->v.point.waiting_since_ms != 0; /* reads that have stopped waiting do not ask */

@@ -5,7 +5,7 @@ import re
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Router, dabbawal
+from nodes import Router, dabbawal, kill_and_promote
 from processes import await_
 from routed import Raw, new_cluster
 from scenes import play, says
@@ -38,13 +38,17 @@ def only_a_direct_client_can_kill_a_probe(processes):
     Raw(node).send("SUBSCRIBE news", "DW.ROUTED 0 PROBES").skip_to(":1").expect("-ERR")
 
 
-def a_removed_node_leaves_the_pages(processes):
-    primary, removed, stopped = new_cluster(processes, 3)
-    router = Router(processes, primary).start().await_followers(2)
+def await_two_probes(router, primary):
     for _ in range(2):  # a probe of the primary must follow those of the followers
         lsn = router.node(primary)["applied_lsn"]
         primary.call("INCR", "n")
         await_("a probe of the primary", lambda lsn=lsn: router.node(primary)["applied_lsn"] > lsn)
+
+
+def a_removed_node_leaves_the_pages(processes):
+    primary, removed, stopped = new_cluster(processes, 3)
+    router = Router(processes, primary).start().await_followers(2)
+    await_two_probes(router, primary)
     dabbawal("member", "remove", primary.address, removed.peer, "--force")
     stopped.kill()
     await_("the router to miss the node", lambda: router.node(stopped)["role"] == "down")
@@ -53,4 +57,16 @@ def a_removed_node_leaves_the_pages(processes):
     says(router.get("/metrics"), f'node_up{{region="",address="{stopped.address}"}} 0')
 
 
-play(routed_clients_see_only_clients, only_a_direct_client_can_kill_a_probe, a_removed_node_leaves_the_pages)
+def a_node_that_is_down_in_a_failover_stays_on_the_pages(processes):
+    primary, follower, stopped = new_cluster(processes, 3)
+    router = Router(processes, primary).start().await_followers(2)
+    await_two_probes(router, primary)
+    stopped.kill()
+    await_("the router to miss the node", lambda: router.node(stopped)["role"] == "down")
+    kill_and_promote(primary, follower, force=True)
+    router.await_primary(follower)
+    says(router.get("/status"), stopped.address)
+
+
+play(routed_clients_see_only_clients, only_a_direct_client_can_kill_a_probe, a_removed_node_leaves_the_pages,
+     a_node_that_is_down_in_a_failover_stays_on_the_pages)
