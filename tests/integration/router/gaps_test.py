@@ -113,9 +113,10 @@ def mute(relay, subscriber):
     await_("the relay to mute the subscriber", lambda: relay.muted)
 
 
-def expect_closed(router, subscriber):
-    assert (line := subscriber.file.readline()) == b"", line
-    await_("the close to be counted", lambda: router.status()["subscriber_closes"] == 1)
+def expect_closed(router, *subscribers):
+    for subscriber in subscribers:
+        assert (line := subscriber.file.readline()) == b"", line
+    await_("the close to be counted", lambda: router.status()["subscriber_closes"] == len(subscribers))
 
 
 def a_broken_connection_closes_its_subscriber(processes):
@@ -153,11 +154,14 @@ def a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events(processes
     nodes = new_cluster(processes, 3, EVENTS, *SYNC)
     router = start_router(processes, nodes[0], nodes, "--read-timeout=1s")
     subscriber, events = subscribe(router, "news"), subscribe(router, SETS, *nodes)
+    mixed = subscribe(router, "__keyevent@0__:del", *nodes)
+    nodes[0].call("PUBLISH", "__keyevent@0__:del", "by a client")
+    expect(mixed, "by a client")
     nodes[0].freeze()
     dabbawal("promote", nodes[1].address, "--force")
     nodes[1].call("PUBLISH", "news", "after a possible gap")
     nodes[1].call("SET", "a", 1)
-    expect_closed(router, subscriber)
+    expect_closed(router, subscriber, mixed)
     expect(events, "a")
 
 
