@@ -107,19 +107,24 @@ static bool is_snapshot(struct env *env, const struct place_file *was, const str
          env->ops->place(env, where + strcspn(where, "/"), NAME, &there) == DW_OK && same_files(&there, &was->here);
 }
 
+/* Rewriting the file would withdraw an operator's declaration. */
+static int make_unverified(dw_engine *e) {
+  return history_declared(e) ? DW_OK : history_suspect(e);
+}
+
 /* Once PLACE is updated, no later open detects the copy. So the node becomes unverified first. */
 static int compare(dw_engine *e, struct env_file *f, const struct place_file *was, struct place_file *now,
                    struct copy_status *v) {
   struct env *env = e->env;
   const bool same = same_files(&was->here, &now->here);
-  int rc = same ? DW_OK : history_suspect(e);
+  int rc = same ? DW_OK : make_unverified(e);
   v->newly_detected = !same;
   memcpy(now->copy_of, same ? was->copy_of : was->here.where, sizeof now->copy_of);
   if (rc == DW_OK && (!same || strcmp(was->here.where, now->here.where) != 0)) rc = store(env, f, now);
   if (rc == DW_OK && same && is_snapshot(env, was, now)) {
     v->newly_detected = true;
     memcpy(now->copy_of, was->here.where, sizeof now->copy_of);
-    rc = history_declared(e) ? DW_OK : history_suspect(e);
+    rc = make_unverified(e);
     if (rc == DW_OK) rc = store(env, f, now);
   }
   memcpy(v->copy_of, now->copy_of, sizeof v->copy_of);
