@@ -78,6 +78,11 @@ def the_store_has_an_erasure_that_the_log_has_lost(node):
         for path in segment.parent.iterdir():
             path.unlink()
 
+    # The first start of a copy must keep the declaration.
+    shutil.move(node.dir, "original")
+    dabbawal("declare-copy", shutil.copytree("original", node.dir))
+    assert node.start().call("GET", "new") == "1"
+
 
 def the_archive_has_the_erasure(node):
     archive = pathlib.Path(node.processes.dir, "archive")
@@ -112,6 +117,7 @@ def the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing(primary, clone
     record = await_("the record", lambda: next(archive.glob(f"*/erasures/{erasure}"), None))
     clone.stop()
     await_refusal(primary.restart(), f"erasures/{erasure}")
+    says(primary.ask("GET", "other"), "has replaced it, rejoin it", "restart this node")
     record.rename("record")
     assert primary.restart().call("GET", "customer") == SECRET
 
