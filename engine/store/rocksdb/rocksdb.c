@@ -634,26 +634,13 @@ static int rocks_marker(struct store *s, bool persisted, struct wal_pos *pos) {
   return persisted ? persisted_marker(r, pos) : rocks_read_marker(r, r->read, pos);
 }
 
-/* A log_size_for_flush of 0 flushes the memtable first, whose data is in no WAL; UINT64_MAX never does. */
-static int checkpoint(struct rocks *r, const char *dir, uint64_t log_size_for_flush) {
-  if (!process_enter()) return DW_CLOSED;
-  char *err = NULL;
-  rocksdb_checkpoint_t *cp = rocksdb_checkpoint_object_create(r->db, &err);
-  if (!err) {
-    rocksdb_checkpoint_create(cp, dir, log_size_for_flush, &err);
-    rocksdb_checkpoint_object_destroy(cp);
-  }
-  process_leave();
-  int rc = rocks_fail(r, err);
-  return rc ? dw_fail_prefix(rc, "cannot create a checkpoint in %s", dir) : DW_OK;
-}
-
 static int rocks_checkpoint(struct store *s, const char *dir) {
-  return rocks_of(s)->read_only ? fail_read_only(rocks_of(s), "checkpoint") : checkpoint(rocks_of(s), dir, 0);
+  struct rocks *r = rocks_of(s);
+  return r->read_only ? fail_read_only(r, "checkpoint") : rocks_create_checkpoint(r, dir, 0);
 }
 
 static int rocks_copy(struct store *s, const char *dir) {
-  const int rc = checkpoint(rocks_of(s), dir, UINT64_MAX);
+  const int rc = rocks_create_checkpoint(rocks_of(s), dir, UINT64_MAX);
   if (rc == DW_OK && is_marked_damaged(rocks_of(s)->dir)) mark_damaged(dir); /* the copy replaces this store */
   return rc;
 }

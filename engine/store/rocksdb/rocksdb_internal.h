@@ -124,6 +124,10 @@ int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *k
                     void *arg);
 int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_pos *);
 
+/* rocksdb_checkpoint.c. A log_size_for_flush of 0 flushes the memtable first, whose data is in no WAL; UINT64_MAX
+ * never does. */
+int rocks_create_checkpoint(struct rocks *, const char *dir, uint64_t log_size_for_flush);
+
 /* rocksdb_stats.c: like rocks_look_with, but samples block cache hits and misses into `counts`. */
 int rocks_look_counted(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn,
                        void *arg);
