@@ -108,6 +108,9 @@ def keep_evidence(world):
         for node, status in region.statuses().items():
             pathlib.Path(f"{world.dir}/{node.name}.status.json").write_text(json.dumps(status, indent=1))
             print(f"  {node.name}, {status['role']}: {status['verdict']['level']}: {status['verdict']['summary']}")
+            if status.get("commit_stall"):
+                stacks = execute(sys.executable, "-B", SOURCE / "tests/runner/watchdog.py", status["pid"]).stderr
+                pathlib.Path(f"{world.dir}/{node.name}.stacks").write_text(stacks)
     for process in world.processes.running:
         process.kill()
     execute("cp", "-a", "--sparse=always", world.dir, f"{world.dir}-kept")
