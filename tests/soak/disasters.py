@@ -46,6 +46,7 @@ def restore(world, region, rng):
     time.sleep(rng.uniform(0, 2))
     region.await_archived(mark.lsn)
     region.earlier_clusters.append(options[1])
+    region.unpurged.clear()  # the restored cluster has the erasures, but has never had the old one's nodes
     for node in reversed(region.roles()):
         world.stop(node)
         region.wipe(node)
