@@ -360,7 +360,8 @@ static int delete_and_record(dw_engine *e, const dw_write_options *options, stru
 }
 
 /* The deletes and the record must not depend on the end of the log alone, because a start cannot tell that it is gone.
- * A purge may replace the store during the flush, so the result is checked. */
+ * A purge may replace the store during the flush, so the result is checked. A full disk must not fail an
+ * erasure that the log has; the purge flushes the store once there is room. */
 static int persist(dw_engine *e, dw_lsn lsn) {
   for (unsigned flushes = 0; flushes <= FLUSHES_MAX; flushes++) {
     struct wal_pos persisted;
@@ -369,6 +370,7 @@ static int persist(dw_engine *e, dw_lsn lsn) {
     const bool done = rc || persisted.lsn >= lsn;
     if (!done) rc = ref->store->ops->flush(ref->store, true);
     store_ref_put(ref);
+    if (rc == DW_NO_SPACE) return DW_OK;
     if (done || rc) return rc ? dw_fail_prefix(rc, "cannot flush the store") : DW_OK;
   }
   return dw_fail(DW_TIMEOUT, "cannot flush the store, because it is being replaced");

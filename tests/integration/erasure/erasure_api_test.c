@@ -1,4 +1,5 @@
 /* Tests the decisions of an erasure, and the C API on an embedded engine that is in use. */
+#include <dlfcn.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -238,6 +239,37 @@ START_TEST(a_purge_does_not_fill_the_disk) {
 }
 END_TEST
 
+static atomic_bool flushes_fail;
+
+/* Replaces RocksDB's. */
+void rocksdb_flush(void *db, const void *options, char **err);
+void rocksdb_flush(void *db, const void *options, char **err) {
+  void (*real)(void *, const void *, char **);
+  *(void **)&real = dlsym(RTLD_NEXT, "rocksdb_flush");
+  if (flushes_fail)
+    *err = strdup("IO error: No space left on device: While appending to file");
+  else
+    real(db, options, err);
+}
+
+START_TEST(an_erasure_succeeds_although_the_store_has_no_room_for_a_flush) {
+  char dir[] = "/tmp/dw-erasure-XXXXXX";
+  dw_options options;
+  dw_erasure started;
+  ck_assert(mkdtemp(dir));
+  dw_options_init(&options);
+  options.segment_bytes = 65536;
+  OK(engine_open(dir, &options, &(struct engine_config){.env = env_posix(), .threads = true}, &e));
+  OK(dw_put(e, NULL, "card", 4, "1234", 4, NULL));
+  flushes_fail = true;
+  OK(dw_erase(e, NULL, "card", 4, 0, &started));
+  flushes_fail = false;
+  AWAIT("the end of the erasure", says(started.id, DW_ERASURE_COMPLETE, ""));
+  OK(engine_close(e));
+  OK(env_remove_tree(env_posix(), dir));
+}
+END_TEST
+
 /* Neither engine has an erasure, so no job runs that could notice the bootstrap. */
 START_TEST(a_node_does_not_report_the_purge_of_files_that_a_bootstrap_has_replaced) {
   char root[] = "/tmp/dw-erasure-XXXXXX", path[4096], store[4200];
@@ -310,6 +342,7 @@ int main(void) {
   tcase_add_test(t, a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue);
   tcase_add_test(t, the_record_separates_the_erased_writes_from_the_kept_ones);
   tcase_add_test(t, a_purge_does_not_fill_the_disk);
+  tcase_add_test(t, an_erasure_succeeds_although_the_store_has_no_room_for_a_flush);
   tcase_add_test(t, a_node_does_not_report_the_purge_of_files_that_a_bootstrap_has_replaced);
   tcase_add_test(t, the_hints_for_expiry_do_not_show_an_erased_key);
   suite_add_tcase(s, t);
