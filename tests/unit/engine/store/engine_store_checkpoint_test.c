@@ -16,7 +16,9 @@ static _Thread_local int unlocks_left;
 static int pause_at;
 static atomic_bool may_copy;
 
-/* Replaces the C library's, to hold the reader while the copy gets as far as it can. */
+/* Replaces the C library's, to hold the reader while the copy gets as far as it can. TSan ignores RocksDB's own calls,
+ * so it would see only the unlocks. There the reader runs without a pause. */
+#ifndef __SANITIZE_THREAD__
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 __attribute__((visibility("default"))) int pthread_mutex_unlock(pthread_mutex_t *mutex) {
   static _Thread_local int (*real)(pthread_mutex_t *);
@@ -28,6 +30,7 @@ __attribute__((visibility("default"))) int pthread_mutex_unlock(pthread_mutex_t 
   }
   return rc;
 }
+#endif
 
 static void *destroy(void *iterator) {
   unlocks_left = pause_at;
