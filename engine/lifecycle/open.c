@@ -475,6 +475,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files, const struc
   if (rc == DW_OK) rc = withhold_open(e);
   if (rc == DW_OK) rc = delay_after_open(e);
   if (rc == DW_OK) clock_file_load(e);
+  if (rc == DW_OK) reserve_create_early(e);
   if (rc == DW_OK) e->background.last_sync_ns = engine_now_ns(e);
   if (rc == DW_OK && e->threads) key_count_if_small(e);
   if (rc == DW_OK && e->threads) rc = background_start(e);

@@ -40,6 +40,12 @@ static uint64_t resize(dw_engine *e, uint64_t held, uint64_t size) {
   return reserve_file_size(e->env, e->dir);
 }
 
+void reserve_create_early(dw_engine *e) {
+  struct reserve *r = &e->space->reserve;
+  if (!e->sops->reclaim || r->held || r->pause_compactions) return;
+  r->held = resize(e, 0, reserve_plan_size_at_open(free_bytes(e)));
+}
+
 void reserve_step(dw_engine *e, struct store *store, const struct store_health *health, uint64_t log_end_bytes,
                   struct space_in *disk) {
   struct reserve *r = &e->space->reserve;

@@ -17,6 +17,8 @@ struct reserve {
 
 /* Before the store is opened. If the disk is nearly full, releases the reserve, because opening writes files. */
 void reserve_open(dw_engine *);
+/* After the store and the log are open, and before any thread runs. Creates the file if the disk could fill soon. */
+void reserve_create_early(dw_engine *);
 /* For the maintenance job, without mu: resizes the file and drives the store. Adds its results to *disk. */
 void reserve_step(dw_engine *, struct store *, const struct store_health *, uint64_t log_end_bytes,
                   struct space_in *disk);

@@ -9,6 +9,7 @@
 #define MAX_BYTES (2048 * MIB)     /* RocksDB limits one compaction to 1,600 MiB of input */
 #define PLENTY_BYTES (16384 * MIB) /* with this much free, there is time to enlarge the reserve later */
 #define PLENTY_MAX_BYTES (64 * MIB)
+#define FILLS_SOON_BYTES (1024 * MIB) /* writers can use this much between two steps */
 #define GROW_STEP_BYTES (64 * MIB) /* some file systems write the zeros, and the maintenance job has other duties */
 #define RETRY_NS (60 * SECOND)     /* after an attempt, if nothing has changed since */
 #define RETRY_SOON_NS (2 * SECOND)
@@ -22,9 +23,13 @@ static uint64_t minus(uint64_t a, uint64_t b) {
 /* A compaction writes at most as much as there is data. */
 static uint64_t wanted_bytes(const struct reserve_in *in) {
   const uint64_t data = in->store->sst_bytes + in->store->memtable_bytes;
-  if (data < MIB && !in->daemon) return 0;
+  if (data < MIB && !in->daemon && in->disk->free >= FILLS_SOON_BYTES) return 0;
   const uint64_t for_data = in->disk->free >= PLENTY_BYTES ? least(data / 16, PLENTY_MAX_BYTES) : data;
   return least(BASE_BYTES + for_data, least(in->disk->total / 8, MAX_BYTES));
+}
+
+uint64_t reserve_plan_size_at_open(uint64_t free_bytes) {
+  return free_bytes < FILLS_SOON_BYTES && free_bytes >= 4 * BASE_BYTES ? BASE_BYTES : 0;
 }
 
 /* Could a compaction fail for lack of space? */

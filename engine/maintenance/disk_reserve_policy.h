@@ -50,6 +50,8 @@ struct reserve_out {
   enum store_reclaim how;
 };
 
+/* Returns the size that the file must have before the first write, because the disk may fill before the first step. */
+uint64_t reserve_plan_size_at_open(uint64_t free_bytes);
 void reserve_plan_step(struct reserve_plan *, const struct reserve_in *, struct reserve_out *);
 /* May the log use `bytes` of a reserve of `held` bytes? If so, the loan is recorded. Data gets half of the reserve
  * if it is `promised`: a follower must store it, or it is the commit of a prepared transaction. */

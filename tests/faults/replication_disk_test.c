@@ -19,6 +19,7 @@
 #include "tests/support/faults/own_mounts.h"
 #include "tests/support/faults/proxy.h"
 #include "wal/base/env.h"
+#include "wal/base/files/reserve_file.h"
 
 static char root[200], disk[256], dir[300], ballast[300];
 static dw_options options;
@@ -136,6 +137,7 @@ START_TEST(a_full_btrfs_refuses_writes_and_takes_them_again_opened_anew_or_not) 
   while (posix_fallocate(fd, held, 1 << 20) == 0) held += 1 << 20;
   ck_assert_int_eq(ftruncate(fd, held - (12 << 20)), 0);
   open_engine();
+  ck_assert_uint_gt(reserve_file_size(env_posix(), dir), 0); /* the writes may be faster than the background job */
   dw_lsn lsn;
   int i = 0, rc;
   while ((rc = put(i, &lsn)) == DW_OK) i++;
