@@ -76,7 +76,7 @@ static enum handled out_of_memory(struct conn *c) {
 
 enum handled run_blocking_write(struct conn *c, const struct cmd *cmd) {
   if (c->queue.count) return after_earlier_writes(c);
-  if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  if (format_upgrade_need(c, cmd)) return format_upgrade_await(c, UPGRADE_REQUIRED);
   if (cold_keys_before(c, cmd) || !admission_request(c, cmd)) return HANDLE_LATER;
   struct job *j = job_copy(cmd);
   if (!j || !waiter_create(c, true)) {

@@ -85,7 +85,7 @@ static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
 struct queue_summary {
   bool writes, others; /* a queued command may write; a queued command is not a key command */
   bool publishes;
-  bool newer; /* a queued command needs a format upgrade first */
+  enum upgrade_need upgrade; /* the greatest of the queued commands */
   size_t keys;
 };
 
@@ -125,7 +125,8 @@ static struct job *job_from_queue(const struct conn *c, struct queue_summary *f)
     f->writes |= spec->flags & CMD_WRITE;
     f->publishes |= cmd_is(&cmd, 0, "publish") || cmd_is(&cmd, 0, "spublish");
     f->others |= !has_keys;
-    f->newer |= format_upgrade_needed(c, &cmd);
+    const enum upgrade_need need = format_upgrade_need(c, &cmd);
+    if (need > f->upgrade) f->upgrade = need;
     j->selects |= cmd_is(&cmd, 0, "select") && !cmd_database(&cmd, 1, &j->selected);
     f->keys += has_keys ? argc : 0;
   }
@@ -229,7 +230,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd, bool prepares) {
     return HANDLED;
   }
   f.writes |= prepares;
-  f.newer |= prepares && format_upgrade_needed(c, cmd);
+  if (prepares && format_upgrade_need(c, cmd)) f.upgrade = UPGRADE_REQUIRED;
   const struct buf *watched = &c->txn.watches.keys;
   struct write_token *token = &c->tokens.current;
   const bool in_log_order = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
@@ -241,9 +242,9 @@ static enum handled exec(struct conn *c, const struct cmd *cmd, bool prepares) {
     if (c->blocking.reason == BLOCK_NONE) set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }
-  if (f.writes && f.newer) {
+  if (f.writes && f.upgrade) {
     job_free(j);
-    return format_upgrade_await(c);
+    return format_upgrade_await(c, f.upgrade);
   }
   if (((in_log_order || f.others) && cold_keys_before_job(c, j)) || (in_log_order && !admission_request(c, cmd))) {
     job_free(j);

@@ -296,7 +296,7 @@ static struct pending_write *pending_create(struct conn *c, const struct cmd *cm
 
 enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   if (c->tokens.current.source) return run_write_command(c, cmd);
-  if (c->db && format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  if (c->db && format_upgrade_need(c, cmd)) return format_upgrade_await(c, UPGRADE_REQUIRED);
   if (large_write_later(c, cmd, pairs) || !admission_request(c, cmd)) return HANDLE_LATER;
   const size_t bytes = cmd_bytes(cmd);
   int rc;
@@ -332,7 +332,8 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
 }
 
 enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
-  if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  const enum upgrade_need need = format_upgrade_need(c, cmd);
+  if (need) return format_upgrade_await(c, need);
   if (large_command_needed(c, cmd)) return large_command_run(c, cmd);
   if (cold_keys_before(c, cmd) || !admission_request(c, cmd)) return HANDLE_LATER;
   struct job *j = job_copy(cmd);
@@ -345,7 +346,7 @@ enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
 
 enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
   if (c->current.large_command) return large_command_run(c, cmd);
-  if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  if (format_upgrade_need(c, cmd)) return format_upgrade_await(c, UPGRADE_REQUIRED);
   struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd); /* a rate limit counts each command */
   if (!j) return run_write_command(c, cmd);
   const bool large = large_command_needed(c, cmd);

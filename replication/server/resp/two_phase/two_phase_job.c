@@ -179,7 +179,7 @@ static enum handled start_step(struct conn *c, const struct cmd *cmd, enum prepa
     auth_audit_refusal(c, name_of(action), "the user does not have permission to run the command");
     return conn_error(c, "NOPERM this user has no permissions to run the '%s' command", name_of(action));
   }
-  if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  if (format_upgrade_need(c, cmd)) return format_upgrade_await(c, UPGRADE_REQUIRED);
   if (c->queue.count && !admission_request_capacity(c)) return HANDLE_LATER;
   struct two_phase_job *t = create(c, cmd);
   if (!t) return HANDLED;

@@ -29,25 +29,30 @@ static bool may_come(const struct conn *c, int rc) {
   return rc == DW_OK || rc == DW_WOULD_BLOCK || (rc == DW_UNSUPPORTED && server_now_ns() - c->s->started_ns < PEERS_NS);
 }
 
-bool format_upgrade_needed(const struct conn *c, const struct cmd *cmd) {
-  if (engine_format(c->s->e) >= 2) return false;
+static bool requires_format_2(const struct conn *c, const struct cmd *cmd) {
   if (c->db || resp_find(cmd->argv[0], cmd->argl[0])->flags & CMD_FORMAT_2) return true;
-  /* A script's needs are not known in advance. If the upgrade is not possible, the script runs without it. */
-  if (cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha")) return may_come(c, engine_format_ahead(c->s->e, false));
   if (cmd_is(cmd, 0, "set")) return value_options(cmd, true).expiry_arg.at != 0;
   if (cmd_is(cmd, 0, "getex")) return value_options(cmd, false).expiry_arg.at != 0;
   if (cmd_is(cmd, 0, "copy")) return names_other_database(cmd, 3);
   return cmd_is(cmd, 0, "select") && names_other_database(cmd, 1);
 }
 
+/* A script's needs are not known in advance. If the upgrade is not possible, the script runs without it. */
+enum upgrade_need format_upgrade_need(const struct conn *c, const struct cmd *cmd) {
+  if (engine_format(c->s->e) >= 2) return UPGRADE_NOT_NEEDED;
+  if (requires_format_2(c, cmd)) return UPGRADE_REQUIRED;
+  const bool is_script = cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha");
+  return is_script && may_come(c, engine_format_ahead(c->s->e, false)) ? UPGRADE_PREFERRED : UPGRADE_NOT_NEEDED;
+}
+
 /* Does not use wait_more, because the writes of a client that has closed its side must still run. */
-enum handled format_upgrade_await(struct conn *c) {
+enum handled format_upgrade_await(struct conn *c, enum upgrade_need need) {
   const uint64_t now = server_now_ns();
   const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_live_options(c->s->e)->ack_timeout_ms;
   int rc = engine_format_ahead(c->s->e, false);
   const bool comes = rc == DW_OK || rc == DW_WOULD_BLOCK;
   if (!c->blocking.deadline_ns) c->blocking.deadline_ns = now + ms * 1000000u;
-  if (now < c->blocking.deadline_ns && may_come(c, rc)) {
+  if ((now < c->blocking.deadline_ns && may_come(c, rc)) || (need == UPGRADE_PREFERRED && !comes)) {
     poll_begin(c, BLOCK_READ);
     return HANDLE_LATER;
   }

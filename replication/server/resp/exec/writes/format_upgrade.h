@@ -4,9 +4,12 @@
 
 #include "replication/server/resp/command.h"
 
-/* True if this command, alone or in a transaction, needs format 2 and the cluster does not use it yet. */
-bool format_upgrade_needed(const struct conn *, const struct cmd *);
-/* The handler then returns this. The command runs again after the upgrade, or gets an error if that is refused. */
-enum handled format_upgrade_await(struct conn *);
+enum upgrade_need { UPGRADE_NOT_NEEDED, UPGRADE_PREFERRED, UPGRADE_REQUIRED }; /* in rising order */
+
+/* Tells whether this command, alone or in a transaction, must wait for the cluster to use format 2. */
+enum upgrade_need format_upgrade_need(const struct conn *, const struct cmd *);
+/* The handler then returns this. The command runs again after the upgrade. If that is refused, a command that requires
+ * it gets an error, and any other runs without it. */
+enum handled format_upgrade_await(struct conn *, enum upgrade_need);
 
 #endif
