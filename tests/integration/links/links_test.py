@@ -469,6 +469,7 @@ def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     peers = ("--mode", "sync", "--peers", f"{b1.peer},{b2.peer}")
     b1.start(*FAST, *peers)
     b2.start(*FAST, *peers, "--primary", b1.peer)
+    b1.await_followers(1)
     await_("the policy is accepted", lambda: accepted(b1, "DW.POLICY", "SET", "PREFIX", "", "mode=async"))
     b1.redis.execute_command("DW.POLICY", "SET", "PREFIX", "pay:", "mode=sync")
     link(b1, "a", [a])
