@@ -7,9 +7,7 @@
 #define ANYTHING (MISSED_MESSAGES | MISSED_EVENTS)
 
 void gaps_close_if_missed(struct client *c, unsigned kinds) {
-  const struct subscriptions *s = c->subscriptions;
-  const unsigned matters = pubsub_may_miss(s->confirmed);
-  if (c->closing || !(kinds & (matters && s->had_message ? ANYTHING : matters))) return;
+  if (c->closing || !(kinds & pubsub_may_miss(c->subscriptions->confirmed))) return;
   c->router->v.subscriber_closes++;
   client_end(c, NULL);
 }

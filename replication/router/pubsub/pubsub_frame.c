@@ -47,20 +47,13 @@ struct pubsub_frame pubsub_frame_parse(const uint8_t *value, size_t n) {
   return (struct pubsub_frame){.kind = FRAME_REPLY};
 }
 
-static bool starts_with(const struct topic_name *t, const char *prefix) {
-  return t->n >= strlen(prefix) && memcmp(t->bytes, prefix, strlen(prefix)) == 0;
-}
-
-/* Clients are not expected to publish on the server's own channels. Lost invalidations are replaced by one of all keys.
- */
+/* Clients can also publish on the channels of keyspace events. Lost invalidations are replaced by one of all keys. */
 unsigned pubsub_may_miss(const struct subscriber *who) {
   unsigned kinds = 0;
   for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
     for (const struct topic_name *t = NULL; (t = subscriber_next(who, kind, t));) {
-      const bool has_events = topic_may_have_key_events(t);
-      if (has_events) kinds |= MISSED_EVENTS;
-      if (!(has_events && starts_with(t, "__key")) && !equals((dw_bytes){t->bytes, t->n}, "__redis__:invalidate"))
-        kinds |= MISSED_MESSAGES;
+      if (topic_may_have_key_events(t)) kinds |= MISSED_EVENTS;
+      if (!equals((dw_bytes){t->bytes, t->n}, "__redis__:invalidate")) kinds |= MISSED_MESSAGES;
     }
   return kinds;
 }

@@ -61,7 +61,6 @@ struct subscriptions {
   int standby_node;      /* which has sent it */
   uint64_t marked_epoch; /* events_end is a position in the log of this epoch */
   struct heard_commit last_event, last_script;
-  bool had_message;          /* a client has published to it, perhaps on a channel of keyspace events */
   bool awaits_probe;         /* a message waits for news of the epoch of its node */
   uint64_t subscribed_ms;    /* when it last added a subscription */
   uint64_t next_position_ms; /* the earliest time to ask the primary for its position again */

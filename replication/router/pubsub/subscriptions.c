@@ -259,7 +259,6 @@ static bool is_event(const struct listener *l, const struct pubsub_frame *frame)
 static bool admit(struct client *c, const struct listener *l, const struct pubsub_frame *frame) {
   if (!l->resumes) c->subscriptions->events_end = 0; /* its events have no positions */
   if (is_event(l, frame)) return commits_admit_event(c, l);
-  c->subscriptions->had_message |= frame->kind == FRAME_MESSAGE && topic_may_have_key_events(&frame->name);
   if (l->id.publisher == SCRIPT_PUBLISHER) return commits_admit_message(c, l);
   const int rc = l->id.publisher ? seen_messages_add(&c->subscriptions->seen, &l->id) : DW_OK;
   c->wire.out_of_memory |= rc == DW_NO_MEMORY;

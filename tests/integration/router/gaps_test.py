@@ -127,7 +127,7 @@ def a_broken_connection_closes_its_subscriber(processes):
 
 def behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not(processes):
     nodes, relay, router = relayed_cluster(processes, 3, EVENTS, *SYNC, trust=())
-    subscriber, events = subscribe(router, "news", *nodes), subscribe(router, SETS, *nodes)
+    subscriber, events = subscribe(router, "news", *nodes), subscribe(router, "__keyevent@0__:del", *nodes)
     for old, new in (nodes[:2], nodes[1::-1]):
         old.call("PUBLISH", "news", "before")
         switch_over(old, new)
@@ -136,10 +136,9 @@ def behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not(processe
         new.await_followers(2, counting=False)
     router.await_primary(relay)
     mute(relay, subscriber)
-    nodes[0].pipeline("PUBLISH news lost", "SET a 1")
+    nodes[0].call("PUBLISH", "news", "lost")
     kill_and_promote(*nodes)
-    expect_closed(router, subscriber)
-    expect(events, "a")
+    expect_closed(router, subscriber, events)
 
 
 def a_router_that_trusts_no_end_closes_subscribers_after_a_crash(processes):
@@ -150,19 +149,15 @@ def a_router_that_trusts_no_end_closes_subscribers_after_a_crash(processes):
     expect_closed(router, subscriber)
 
 
-def a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events(processes):
+def a_replaced_primary_that_hangs_closes_all_subscribers(processes):
     nodes = new_cluster(processes, 3, EVENTS, *SYNC)
     router = start_router(processes, nodes[0], nodes, "--read-timeout=1s")
     subscriber, events = subscribe(router, "news"), subscribe(router, SETS, *nodes)
-    mixed = subscribe(router, "__keyevent@0__:del", *nodes)
-    nodes[0].call("PUBLISH", "__keyevent@0__:del", "by a client")
-    expect(mixed, "by a client")
     nodes[0].freeze()
     dabbawal("promote", nodes[1].address, "--force")
     nodes[1].call("PUBLISH", "news", "after a possible gap")
     nodes[1].call("SET", "a", 1)
-    expect_closed(router, subscriber, mixed)
-    expect(events, "a")
+    expect_closed(router, subscriber, events)
 
 
 def a_crash_with_buffered_output_closes_its_subscriber(processes):
@@ -546,7 +541,7 @@ def classes_that_a_new_primary_gets_too_late_close_subscribers(processes):
 play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_listener_on_a_new_primary_closes_its_subscriber,
      config_set_reaches_every_node_with_the_clients_login, events_that_config_set_has_enabled_go_on,
      classes_that_a_new_primary_gets_too_late_close_subscribers, a_new_subscriber_gets_no_message_of_a_replaced_primary,
-     a_broken_connection_closes_its_subscriber, a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events,
+     a_broken_connection_closes_its_subscriber, a_replaced_primary_that_hangs_closes_all_subscribers,
      a_crash_with_buffered_output_closes_its_subscriber, a_crash_during_a_script_closes_the_subscribers_of_its_channel,
      a_commit_in_doubt_closes_the_subscribers_of_its_messages, a_restart_closes_a_subscriber_that_lacks_events,
      a_message_before_the_router_has_reconnected_closes_subscribers, an_overflow_of_the_backlog_closes_subscribers,
