@@ -60,13 +60,31 @@ struct import {
   struct copy ours;
 };
 
+/* The first connection cannot be in the future. If it seems to be, a clock has been corrected, or the source has gone
+ * back to older data. Without an LSN, only the time protects this cluster's values, so it then stays. */
+struct link_age link_age_update(struct link_age age, uint64_t now_ms, dw_lsn source_lsn) {
+  if (!age.since_ms) return (struct link_age){now_ms, source_lsn + 1};
+  if (!age.start_lsn) return age;
+  return (struct link_age){least(age.since_ms, now_ms), least(age.start_lsn, source_lsn + 1)};
+}
+
+/* The source's log orders the link and the source's own requests without clocks. It cannot show when a third cluster
+ * made a request, nor when an erasure that the source has applied again was first recorded. */
+static bool is_older_than_link(const struct import *im) {
+  const struct link_age *age = &im->arrival->age;
+  const struct erasure *r = &im->theirs;
+  if (r->recorded_lsn < age->start_lsn) return true;
+  if (age->start_lsn && !r->remote && im->ours.unknown) return false;
+  return r->requested_ms < age->since_ms;
+}
+
 /* An older release does not say whether the links behind it are new. But this cluster hears of another one as soon as
  * links connect the two. */
 static bool is_older_than_links(const struct import *im, const struct merge_state *s) {
   const struct erasure *r = &im->theirs;
   for (uint32_t i = 0; !r->links_checked && i < r->peer_count; i++)
     if (r->peers[i].cluster != im->own && !merge_knew(&s->progress, r->peers[i].cluster, r->requested_ms)) return true;
-  return r->earlier_peers || im->arrival->since_ms > r->requested_ms;
+  return r->earlier_peers || is_older_than_link(im);
 }
 
 /* Loads or creates this cluster's record with the id, and adds the stages of the other clusters. */
@@ -153,8 +171,8 @@ static void check_clock(const struct import *im) {
   if (their_ms <= now_ms + CLOCK_TOLERANCE_MS) return;
   hash128_hex(&im->theirs.id, id);
   engine_log(write_view_engine(im->arrival->view), DW_LOG_WARN,
-             "erasure %s: a linked cluster's clock is %llu s ahead of this one's, so if the link was down "
-             "when that began, values that were written here after the request may be erased too",
+             "erasure %s: a linked cluster's clock is %llu s ahead of this one's. If the clocks drifted apart while "
+             "the link was down, values that were written here between the request and now may be erased too",
              id, (unsigned long long)((their_ms - now_ms) / 1000u));
 }
 
@@ -164,8 +182,8 @@ int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   int rc = erasure_decode(record.data, record.size, &im.theirs);
   if (rc || (rc = merge_begin(a->view, &m))) return rc;
   im.own = m->state.cluster;
-  im.spares = is_older_than_links(&im, &m->state);
   rc = open_copy(&im, &im.theirs.id, &im.ours);
+  im.spares = is_older_than_links(&im, &m->state);
   /* What this cluster writes from now on must be newer than the request, whatever its own clock says. */
   if (rc == DW_OK && im.ours.unknown) rc = merge_advance_clock(m, a->view, a->out, im.theirs.requested_ms + 1);
   if (im.ours.changed && im.ours.record.remote) check_clock(&im);

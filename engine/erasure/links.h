@@ -23,6 +23,14 @@ int erasure_history_add(struct buf *history, dw_bytes progress, struct merge_pre
 
 /* ---- for a link's puller --------------------------------------------------------------------------- */
 
+/* When a link first connected. Each of its commits stores this. All zeros before the first. */
+struct link_age {
+  uint64_t since_ms; /* in the shared time; if an older release has run the link, this may be a later time */
+  dw_lsn start_lsn;  /* the source's next LSN at that moment; 0 if an older release has run the link */
+};
+/* Returns the age that a commit must store. `source_lsn` is where the current connection began in the source's log. */
+struct link_age link_age_update(struct link_age, uint64_t now_ms, dw_lsn source_lsn);
+
 /* The state of one connection. It holds the linked erasures, in 1.3 KB each. */
 struct erasure_link;
 int erasure_link_create(dw_engine *, uint64_t source, dw_bytes history, struct erasure_link **);
@@ -44,7 +52,7 @@ struct erasure_arrival {
   const struct erasure_link *link;
   const struct erasure_suspects *suspects;
   struct merge_prefixes prefixes;
-  uint64_t since_ms; /* the time of the link's first commit */
+  struct link_age age;
   bool in_snapshot;
   struct write_view *view;
   dw_batch *out;

@@ -217,6 +217,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                                         .place = p->place,
                                         .origin = origin,
                                         .history = m->history,
+                                        .source_lsn = m->position.lsn,
                                         .epoch = p->epoch,
                                         .wake = p->opt.wake,
                                         .arg = p->opt.arg};

@@ -11,8 +11,9 @@
 #define PLACE_KEY "link-at:"
 #define COUNT_KEY MERGE_LINK_COUNT_KEY /* count:u8, and the LSN at which it was written */
 #define SETTING_HEAD_BYTES 10u
-#define PLACE_BYTES 97u
-#define SINCE_AT 89u /* older releases end the record here */
+#define PLACE_BYTES 105u
+#define SINCE_AT 89u /* older releases end the record here, or at START_AT */
+#define START_AT 97u
 #define FLAG_PAUSED 1u
 
 struct key {
@@ -136,7 +137,8 @@ static int decode_place(void *place, const char *val, size_t n) {
                            .stored_ms = get_u64(val + 81),
 
                            .position = {.lsn = get_u64(val + 33), .epoch = get_u64(val + 41)}};
-  p->since_ms = n < PLACE_BYTES ? p->stored_ms : get_u64(val + SINCE_AT);
+  p->age.since_ms = n < START_AT ? p->stored_ms : get_u64(val + SINCE_AT);
+  p->age.start_lsn = n < PLACE_BYTES ? 0 : get_u64(val + START_AT);
   memcpy(&p->origin, val + 17, sizeof p->origin);
   for (size_t i = 0; i < 4; i++) p->position.history[i] = get_u64(val + 49 + 8 * i);
   return DW_OK;
@@ -153,7 +155,8 @@ int link_place_put(dw_batch *out, const char *name, const struct link_place *p) 
   put_u64(record + 41, p->position.epoch);
   for (size_t i = 0; i < 4; i++) put_u64(record + 49 + 8 * i, p->position.history[i]);
   put_u64(record + 81, p->stored_ms);
-  put_u64(record + SINCE_AT, p->since_ms);
+  put_u64(record + SINCE_AT, p->age.since_ms);
+  put_u64(record + START_AT, p->age.start_lsn);
   return batch_put_in(out, NS_CLUSTER, key.text, key.n, record, sizeof record);
 }
 

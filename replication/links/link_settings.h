@@ -2,7 +2,7 @@
  *
  *   "link:" name    -> flags:u8 priority:u8 bytes_per_s:u64 (length:u16 bytes){4}: remotes, user, credentials, prefixes
  *   "link-at:" name -> generation:u64 sequence:u64 has_position:u8 origin:16 lsn:u64 epoch:u64 history:u64{4}
- *                      stored_ms:u64 since_ms:u64
+ *                      stored_ms:u64 since_ms:u64 start_lsn:u64
  *   "link-count"    -> count:u8
  *
  * Later releases may append fields to them. */
@@ -10,7 +10,7 @@
 #define DW_LINKS_LINK_SETTINGS_H
 
 #include "dabbawal_feed.h"
-#include "engine/merge/exchange.h"
+#include "engine/erasure/links.h"
 #include "replication/links/link_prefixes.h"
 
 /* How far a link has got. Each commit of its puller writes this record. */
@@ -22,8 +22,7 @@ struct link_place {
   bool has_position;                /* false until the first snapshot is complete */
   dw_position position;             /* in the source's log */
   uint64_t stored_ms;               /* when the position was stored, since the Unix epoch */
-  /* The time of the link's first commit, or 0. If an older release has run the link, this is a later time. */
-  uint64_t since_ms;
+  struct link_age age;
 };
 
 /* Gets the LSN at which a link was last added or removed, or 0. Unlike link_settings_list, it does not sort the write

@@ -38,6 +38,7 @@ struct link_writer {
   struct merge_filter *snapshot_progress; /* may be NULL */
   struct link_prefixes prefixes;
   uint64_t epoch;
+  dw_lsn source_lsn;
   struct erasure_link *erasures;
 
   /* The sequence number of the last write that was not refused. Only decide uses it. The stored number alone could be
@@ -97,6 +98,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
     link_writer_destroy(w);
     return rc;
   }
+  w->source_lsn = o->source_lsn;
   w->place.origin = o->origin;
   w->accepted = o->place.sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
@@ -117,13 +119,13 @@ bool link_writer_is_idle(const struct link_writer *w) {
 }
 
 /* Sets *partly if the write has no room for the whole batch. */
-static int merge_batch(const struct link_writer *w, const struct write *write, uint64_t since_ms, struct write_view *v,
-                       dw_batch *out, bool *partly) {
+static int merge_batch(const struct link_writer *w, const struct write *write, struct link_age age,
+                       struct write_view *v, dw_batch *out, bool *partly) {
   const struct link_batch *b = &write->batch;
   struct erasure_arrival arrival = {.link = w->erasures,
                                     .suspects = &write->suspects,
                                     .prefixes = link_merge_prefixes(&w->prefixes),
-                                    .since_ms = since_ms,
+                                    .age = age,
                                     .in_snapshot = !b->has_position || b->ends_snapshot,
                                     .view = v,
                                     .out = out};
@@ -166,10 +168,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK && !stored.has_position && w->snapshot_progress)
     rc = merge_incoming_names(v, out, w->snapshot_progress);
   bool partly = false;
-  if (!stored.since_ms) stored.since_ms = merge_write_ms(v);
-  const uint64_t since_ms = stored.since_ms;
+  const struct link_age age = stored.age = link_age_update(stored.age, merge_write_ms(v), w->source_lsn);
   write_view_use_prefetched(v, write->prefetched);
-  if (rc == DW_OK) rc = merge_batch(w, write, since_ms, v, out, &partly);
+  if (rc == DW_OK) rc = merge_batch(w, write, age, v, out, &partly);
   write_view_end_group_if_slow(v);
   if (rc == DW_OK && partly) { /* the next connection gets the batch again, and its merged part then adds nothing */
     write->batch.has_position = false;
@@ -178,7 +179,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   }
   stored = write->place;
   stored.stored_ms = write_view_now_ms(v);
-  stored.since_ms = since_ms;
+  stored.age = age;
   return rc ? rc : link_place_put(out, w->name, &stored);
 }
 

@@ -25,6 +25,7 @@ struct link_writer_options {
   struct link_place place;          /* as it is stored */
   struct merge_origin_bytes origin; /* of the source */
   dw_bytes history;                 /* from its WELCOME */
+  dw_lsn source_lsn;                /* likewise: the position of the snapshot, or from which the stream goes on */
   uint64_t epoch;                   /* writes fail in any other epoch */
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);

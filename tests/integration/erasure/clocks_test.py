@@ -200,7 +200,49 @@ def an_erasure_of_a_fast_cluster_spares_a_cluster_that_is_linked_later(a, b, c):
     assert c.redis.get("customer:own") == b"unrelated"
 
 
-play(diverged_writes_of_a_fast_clock_are_erased, a_restore_warns_if_a_fast_clock_keeps_erased_values,
+def a_link_from_the_time_of_a_fast_clock_is_older_than_later_erasures(fast, a, b, c):
+    """No cluster writes while the clock is wrong, because the time of a write would keep all later ones ahead."""
+    run_ahead(fast)
+    start_named(fast, a, b, c)
+    for node, source in ((a, fast), (b, a), (c, b)):
+        dabbawal("link", "add", node.resp, "in", source.resp)
+        await_("the link", lambda node=node: node.status()["multi_primary"]["links"][0]["state"] == "streaming")
+    fast.stop()
+    for node in (c, b):
+        dabbawal("link", "pause", node.resp, "in")
+    for node in (a, b, c):
+        node.restart()  # forgets the shared time
+    b.set("customer:1", SECRET)
+    c.set("supplier:1", SECRET)
+    pass_tolerance()
+    erase(a, "--prefix", "customer:")
+    dabbawal("link", "resume", b.resp, "in")
+    await_complete(b)
+    assert b.redis.get("customer:1") is None
+
+    dabbawal("link", "resume", c.resp, "in")
+    await_complete(c)
+    pass_tolerance()
+    erase(a, "--prefix", "supplier:")
+    await_complete(c, 2)
+    assert c.redis.get("supplier:1") is None
+
+
+def an_erasure_from_the_time_of_a_fast_clock_spares_a_cluster_that_is_linked_later(a, b, c):
+    run_ahead(a)
+    start_named(a, b, c)
+    c.set("customer:own", "unrelated")
+    pull(b, a)
+    erase(a, "--prefix", "customer:")
+    a.stop().env = {}
+    a.start()
+    pull(c, a)
+    await_complete(c)
+    assert c.redis.get("customer:own") == b"unrelated"
+
+
+play(a_link_from_the_time_of_a_fast_clock_is_older_than_later_erasures,
+     an_erasure_from_the_time_of_a_fast_clock_spares_a_cluster_that_is_linked_later, diverged_writes_of_a_fast_clock_are_erased, a_restore_warns_if_a_fast_clock_keeps_erased_values,
      a_restore_warns_if_a_fast_clock_removes_newer_values, a_restore_warns_if_it_applies_an_erasure_that_a_failover_has_lost,
      older_values_of_a_cluster_with_a_fast_clock_are_reported, a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure,
      a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way, an_erasure_of_a_fast_cluster_spares_a_cluster_that_is_linked_later)
