@@ -34,7 +34,7 @@ struct erasures {
   atomic_uint purged_generation;       /* of the data directory that purged_lsn describes */
   atomic_uint_fast64_t oldest_open_ms; /* the earliest recorded_ms at the job's last run; 0 on a follower */
   bool accepts_damage;                 /* see erasure_filter_accept_damage */
-  uint64_t opened_epoch;               /* at the end of the open */
+  uint64_t opened_epoch, opened_ms;    /* at the end of the open; the time is monotonic */
 
   struct unchecked_writes unchecked; /* only the log leader uses it */
 

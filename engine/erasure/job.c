@@ -228,6 +228,7 @@ static int init(dw_engine *e) {
 
 static int start(dw_engine *e) {
   erasures_of(e)->opened_epoch = current_epoch(e);
+  erasures_of(e)->opened_ms = engine_mono_ns(e) / MS;
   return DW_OK;
 }
 

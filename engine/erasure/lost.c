@@ -7,16 +7,38 @@
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "engine/role/withhold.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/wal.h"
 
 #define OPEN_ERASURES_READ 256u /* by the thread that serves replication */
 
-const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count,
-                                           struct erasure_evidence seen) {
+uint64_t erasure_age_ms(dw_engine *e, uint64_t recorded_ms) {
+  const uint64_t now_ms = env_wall_ms(engine_env(e));
+  return now_ms < recorded_ms ? UINT64_MAX : now_ms - recorded_ms;
+}
+
+struct erasure_evidence erasure_evidence_of(dw_engine *e, dw_point reached, uint64_t recorded_ms, uint64_t age_ms) {
+  const struct erasures *x = erasures_of(e);
+  const bool precedes_start = age_ms >= env_mono_ms(engine_env(e)) - x->opened_ms;
+  return (struct erasure_evidence){reached, recorded_ms, precedes_start ? x->opened_epoch : 0};
+}
+
+/* Returns the index of the first epoch after the erasure, or `count` if there is none. */
+static size_t first_later_epoch(const struct epoch_record *epochs, size_t count, struct erasure_evidence seen) {
   size_t i = count;
   while (i && epochs[i - 1].wall_ns / 1000000u >= seen.recorded_ms) i--;
-  if (!i || i == count || epochs[i].start.lsn >= seen.reached.lsn) return NULL;
+  if (!seen.later_epoch || (i < count && epochs[i].epoch <= seen.later_epoch)) return i;
+  /* The clock was behind at the start, so the times of the epochs say nothing. */
+  for (i = 1; i < count; i++)
+    if (epochs[i - 1].epoch == seen.reached.epoch || epochs[i].epoch == seen.later_epoch) break;
+  return i;
+}
+
+const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count,
+                                           struct erasure_evidence seen) {
+  const size_t i = first_later_epoch(epochs, count, seen);
+  if (!i || i >= count || epochs[i].start.lsn >= seen.reached.lsn) return NULL;
   if (seen.reached.epoch && epoch_term(seen.reached.epoch) < epoch_term(epochs[i - 1].epoch)) return NULL;
   return epoch_term(epochs[i].epoch) == epoch_term(epochs[count - 1].epoch) ? &epochs[i] : NULL;
 }
@@ -55,11 +77,18 @@ static bool lacks_erasure(dw_engine *e, uint64_t recorded_ms) {
 /* A promotion can lose only an erasure that was in doubt, unless it was forced. Neither may stop the new primary. Nor
  * may an epoch that it began while it ran, which any follower can cause. */
 void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, size_t count, uint64_t node_id,
-                             struct erasure_evidence seen) {
+                             bool trusted, struct erasure_evidence seen) {
   char why[240];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
   if (!start || start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
   if (withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
+  if (!trusted) {
+    engine_log(e, DW_LOG_WARN,
+               "node %" PRIu64 " reports an erasure that this primary has lost, but it has only a client certificate, "
+               "so this primary keeps serving. Check 'dabbawal erasure list' there, and erase the keys again",
+               node_id);
+    return;
+  }
   snprintf(why, sizeof why,
            "it was started from older data, and lacks an erasure that node %" PRIu64
            " has. Stop this node, promote that one, and rejoin this node as its follower",

@@ -11,7 +11,13 @@
 struct erasure_evidence {
   dw_point reached;
   uint64_t recorded_ms;
+  uint64_t later_epoch; /* one of this node's that began after the erasure, whatever its time says; 0 if unknown */
 };
+
+/* Returns the erasure's age by this node's clock, or UINT64_MAX if that clock is before it. */
+uint64_t erasure_age_ms(dw_engine *, uint64_t recorded_ms);
+/* Compares the age with this node's uptime, so the wall clock that the node had at its start does not matter. */
+struct erasure_evidence erasure_evidence_of(dw_engine *, dw_point reached, uint64_t recorded_ms, uint64_t age_ms);
 
 /* For an erasure that the history with these epochs lacks. Returns the epoch that has left it behind, or NULL if the
  * erasure belongs to a history that has run beside this one, or that a later promotion has overruled. No I/O. */
@@ -20,9 +26,9 @@ const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, si
 /* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. */
 uint64_t erasures_evidence_ms(dw_engine *);
 /* For a primary whose history differs from a follower's. Withholds the data (engine/role/withhold.h) if that shows
- * that a start of this node has lost an erasure. Blocks. */
+ * that a start of this node has lost an erasure. It only logs the claim of a follower that is not trusted. Blocks. */
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
-                             struct erasure_evidence);
+                             bool trusted, struct erasure_evidence);
 
 /* For a primary that has no users yet. Deletes the keys, apart from what was written to them after `since_lsn`, and
  * records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and

@@ -205,6 +205,7 @@ static void fill_position(struct node *n, struct receiver_position *out) {
                                     .commit_lsn = pos.commit_lsn,
                                     .resume = ckpt_in_id(n->follow->in),
                                     .erased_ms = erasures_evidence_ms(n->e)};
+  out->erasure_age_ms = out->erased_ms ? erasure_age_ms(n->e, out->erased_ms) : 0;
   struct epoch_record last[MSG_HELLO_EPOCHS];
   out->epoch_count = (uint32_t)engine_last_epochs(n->e, last, MSG_HELLO_EPOCHS);
   for (uint32_t i = 0; i < out->epoch_count; i++)

@@ -287,12 +287,14 @@ static void begin_above(struct locate_job *j) {
            (unsigned long long)j->hello.node_id, (unsigned long long)d->above, j->why);
 }
 
-/* Cases C and G are those of a follower that has applied what this history lacks. A guest is not trusted. */
+/* Cases C and G are those of a follower that has applied what this history lacks. */
 static void check_erasures(const struct locate_job *j) {
   const struct msg_hello *h = &j->hello;
-  if (j->relay || j->peer->guest || !h->erased_ms || (j->decision.which != 'C' && j->decision.which != 'G')) return;
-  erasures_check_follower(j->peer->n->e, j->epochs, j->epoch_count, h->node_id,
-                          (struct erasure_evidence){{h->applied.epoch, h->applied.lsn}, h->erased_ms});
+  if (j->relay || !h->erased_ms || (j->decision.which != 'C' && j->decision.which != 'G')) return;
+  dw_engine *e = j->peer->n->e;
+  const dw_point reached = {h->applied.epoch, h->applied.lsn};
+  erasures_check_follower(e, j->epochs, j->epoch_count, h->node_id, !j->peer->guest,
+                          erasure_evidence_of(e, reached, h->erased_ms, h->erasure_age_ms));
 }
 
 /* No follower may get withheld data, or give up its own for it. */

@@ -220,6 +220,7 @@ struct msg_hello {
   struct msg_epoch epochs[MSG_HELLO_EPOCHS]; /* the last ones of its log, newest first */
   struct msg_formats formats;                /* appended later */
   uint64_t erased_ms; /* appended later: when its newest erasure was recorded; 0 if unknown */
+  uint64_t erasure_age_ms; /* how long ago that was by its clock; UINT64_MAX if that clock is before it */
 };
 
 enum msg_follows { FOLLOWS_STREAM = 1, FOLLOWS_TRUNCATE = 2, FOLLOWS_BOOTSTRAP = 3 };

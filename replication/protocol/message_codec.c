@@ -74,6 +74,7 @@ static void printable(char *text) {
 #define HELLO_SETTINGS_AT (HELLO_FLAGS_AT + 4u) /* not in the entry, where older nodes want zeros */
 #define HELLO_EPOCHS_AT (HELLO_LONG_BYTES + 8u) /* behind their number */
 #define HELLO_EPOCH_BYTES 24u
+#define HELLO_ERASED_BYTES 16u
 #define HELLO_REJOIN 1u
 #define HELLO_HASHES 2u
 #define HELLO_NEWS 4u
@@ -92,7 +93,7 @@ static size_t hello_erased_at(const struct msg_hello *m) {
 }
 
 static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
-  if (m->formats.features) return hello_erased_at(m) + (m->erased_ms ? 8 : 0);
+  if (m->formats.features) return hello_erased_at(m) + (m->erased_ms ? HELLO_ERASED_BYTES : 0);
   if (m->member.name[0]) return hello_features_at(m);
   if (m->formats.reads) return hello_name_at(m);
   if (m->epoch_count) return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES;
@@ -101,7 +102,7 @@ static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
 
 int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_hello *m) {
   uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES + DW_NAME_BYTES +
-            MSG_FEATURES_BYTES + 8] = {0};
+            MSG_FEATURES_BYTES + HELLO_ERASED_BYTES] = {0};
   uint32_t flags = (m->rejoin ? HELLO_REJOIN : 0) | (m->hashes ? HELLO_HASHES : 0) | (m->news ? HELLO_NEWS : 0);
   if (m->member.delayed) flags |= HELLO_DELAYED;
   put_u16(p, m->version_min);
@@ -131,6 +132,7 @@ int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_he
   memcpy(p + hello_name_at(m), m->member.name, strnlen(m->member.name, DW_NAME_BYTES - 1));
   msg_features_encode(&m->formats, p + hello_features_at(m));
   put_u64(p + hello_erased_at(m), m->erased_ms);
+  put_u64(p + hello_erased_at(m) + 8, m->erasure_age_ms);
   return msg_put(b, s, MSG_HELLO, p, hello_bytes(m, flags));
 }
 
@@ -200,8 +202,10 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   if ((rc = get_epochs(f, m)) ||
       (rc = get_formats(f, hello_name_at(m) - MSG_FORMATS_BYTES, hello_features_at(m), &m->formats)))
     return rc;
-  if (m->formats.features & BLOCK_FEATURE_ERASURE && f->h.body_len >= hello_erased_at(m) + 8)
+  if (m->formats.features & BLOCK_FEATURE_ERASURE && f->h.body_len >= hello_erased_at(m) + HELLO_ERASED_BYTES) {
     m->erased_ms = get_u64(p + hello_erased_at(m));
+    m->erasure_age_ms = m->erased_ms ? get_u64(p + hello_erased_at(m) + 8) : 0;
+  }
   printable(m->region);
   m->has_member = f->h.body_len >= HELLO_FLAGS_AT && !all_zero(p + MSG_HELLO_BYTES, MSG_MEMBER_BYTES);
   if (!m->has_member) return DW_OK;

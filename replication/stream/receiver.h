@@ -95,7 +95,7 @@ struct receiver_position {
   struct hash128 resume; /* id of the checkpoint in DIR/incoming, zero: none */
   uint32_t epoch_count;
   struct msg_epoch epochs[MSG_HELLO_EPOCHS]; /* the last ones of its log, newest first; for HELLO */
-  uint64_t erased_ms;                        /* for HELLO */
+  uint64_t erased_ms, erasure_age_ms;        /* for HELLO */
 };
 
 enum recv_action_type {

@@ -101,10 +101,11 @@ static bool ran_as_copy(const struct history *h, const struct epoch_record *sinc
 }
 
 /* A follower's copy that is opened as the primary counts as promoted, but is a start too. */
-static int add_if_lost_at_start(const struct history *h, const struct erasure *r, uint64_t epoch,
+static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r, uint64_t epoch,
                                 struct lost_at_start *lost) {
-  const struct epoch_record *start =
-      erasure_lost_by(h->epochs, h->count, (struct erasure_evidence){{epoch, r->recorded_lsn}, r->recorded_ms});
+  const struct erasure_evidence seen =
+      erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, erasure_age_ms(e, r->recorded_ms));
+  const struct epoch_record *start = erasure_lost_by(h->epochs, h->count, seen);
   if (!start || (start->reason == EPOCH_PROMOTED && start->gap != DW_GAP_COPY) || is_covered(&h->own, r)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
   lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
@@ -130,7 +131,7 @@ int lost_erasures_at_start(dw_engine *e, struct bucket *bucket, const struct has
     if (has(&h.own, &name[i].id)) continue;
     rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &r, &epoch);
     if (rc == DW_OK) {
-      rc = add_if_lost_at_start(&h, &r, epoch, lost);
+      rc = add_if_lost_at_start(e, &h, &r, epoch, lost);
     } else if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED) {
       engine_log(e, DW_LOG_WARN, "cannot read an archived erasure that this node lacks, so its keys may be back: %s",
                  dw_error_keep().text);

@@ -7,9 +7,9 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import Markers, await_complete, block_of, erase, erasures, token
-from nodes import dabbawal, tool
+from nodes import HOST, dabbawal, faked_clock, tool
 from processes import await_, eventually
-from scenes import play, says
+from scenes import add_user, play, says
 
 MARKERS = Markers()
 SECRET = MARKERS["customer"]
@@ -149,6 +149,39 @@ def a_follower_has_the_erasure(old, new, accepted):
     assert not pathlib.Path(old.dir, "WITHHELD").exists()
 
 
+def a_start_with_a_slow_clock_finds_the_erasure(old, follower):
+    archiving = ("--archive", f"file://{old.processes.dir}/archive", "--archive-interval", "50ms")
+    old.start("--node-id", 1, *archiving)
+    follower.start("--node-id", 2, "--primary", old.listen)
+    old.await_followers(1, counting=False)
+    copy_and_restart(old).await_followers(1, counting=False)
+    erase(old, "customer")
+    await_complete(old)
+    follower.stop()
+    old.env = faked_clock(FAKETIME="-1h")
+    assert go_back_to_the_copy(old).start().call("MGET", "customer", "other") == [None, "stays"]
+    go_back_to_the_copy(old).start("--node-id", 1)
+    follower.start()
+    await_refusal(old, "node 2")
+
+
+def a_follower_with_a_client_certificate_causes_only_a_warning(primary, reader):
+    for words in (("init",), ("node", "primary", HOST), ("client", "reader")):
+        dabbawal("certs", *words)
+    primary.start("--node-id", 1, "--tls-dir", pathlib.Path("certs/node-primary").absolute(), "--tls", "optional")
+    add_user(primary, "root")
+    add_user(primary, "reader", "+@replicate")
+    primary.admin("SET", "customer", SECRET)
+    shutil.copytree(primary.stop().dir, "copy")
+    primary.start()
+    reader.start("--node-id", 2, "--primary", primary.peer, "--tls-dir", pathlib.Path("certs/client-reader").absolute(), "--tls", "optional")
+    primary.await_log("has caught up")
+    await_("the erasure", lambda: tool("erase", primary.dir, "customer", "--wait").returncode == 0)
+    await_("the follower to apply it", lambda: "complete" in reader.admin("DW.ERASE", "LIST"))
+    go_back_to_the_copy(primary).start().await_log("node 2 reports an erasure", "keeps serving")
+    assert primary.admin("GET", "customer") == SECRET
+
+
 def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
     copy_and_restart(primary.start("--node-id", 1))
     shutil.move("copy", clone.dir)
@@ -166,4 +199,5 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
 
 play(a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
      the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
-     a_follower_has_the_erasure, a_copy_of_the_cluster_does_not_stop_the_primary)
+     a_follower_has_the_erasure, a_start_with_a_slow_clock_finds_the_erasure,
+     a_follower_with_a_client_certificate_causes_only_a_warning, a_copy_of_the_cluster_does_not_stop_the_primary)
