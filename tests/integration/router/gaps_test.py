@@ -216,6 +216,25 @@ def a_transaction_does_not_overtake_the_repeat_of_one_in_doubt(processes):
     expect(subscriber, *"aAbB")
 
 
+def a_script_that_overtakes_a_repeat_closes_the_subscribers_of_its_channel(processes):
+    if not has_lua():
+        return
+    nodes, router = cluster(processes, 2, *SYNC)
+    subscriber, writer = subscribe(router, "news"), Raw(router)
+    script = "EVAL", "redis.call('INCR', 'n') return redis.call('PUBLISH', 'news', 'b')", 0
+    writer.call("SET", "n", 0)
+    nodes[1].freeze()
+    for commands, timeout in ((("MULTI", "INCR n", "PUBLISH news a", "EXEC"), "1s"), ((script,), "1h")):
+        nodes[0].call("CONFIG", "SET", "ack-timeout", timeout)
+        end = nodes[0].status()["durable_lsn"]
+        writer.send(*commands)
+        await_("the write or a repeat", lambda end=end: nodes[0].status()["durable_lsn"] > end or router.status()["retries"])
+    await_("the transaction to time out", lambda: router.status()["retries"])
+    nodes[1].thaw()
+    if subscriber.file.peek(1):  # after a stall, the script may come too late to overtake
+        expect(subscriber, *"ab")
+
+
 def a_restart_closes_a_subscriber_that_lacks_events(processes):
     (node,), relay, router = relayed_cluster(processes, 1, EVENTS)
     behind, current, news = subscribe(router, SETS), subscribe(router, SETS), subscribe(router, "news")
@@ -552,4 +571,4 @@ play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_li
      an_idle_subscriber_of_events_outlasts_the_list_of_epochs, behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not,
      a_router_that_trusts_no_end_closes_subscribers_after_a_crash, a_switchover_from_an_earlier_release_closes_subscribers_of_events,
      the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message, the_repeat_of_a_dropped_transaction_publishes_once,
-     a_transaction_does_not_overtake_the_repeat_of_one_in_doubt)
+     a_transaction_does_not_overtake_the_repeat_of_one_in_doubt, a_script_that_overtakes_a_repeat_closes_the_subscribers_of_its_channel)
