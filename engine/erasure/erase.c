@@ -367,9 +367,9 @@ static int persist(dw_engine *e, dw_lsn lsn) {
     struct wal_pos persisted;
     struct store_ref *ref = store_ref_get(e);
     int rc = ref->store->ops->marker(ref->store, true, &persisted);
-    const bool done = rc || persisted.lsn >= lsn;
-    if (!done) rc = ref->store->ops->flush(ref->store, true);
     store_ref_put(ref);
+    const bool done = rc || persisted.lsn >= lsn;
+    if (!done) rc = erasure_flush_store(e);
     if (rc == DW_NO_SPACE) return DW_OK;
     if (done || rc) return rc ? dw_fail_prefix(rc, "cannot flush the store") : DW_OK;
   }

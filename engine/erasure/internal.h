@@ -139,6 +139,7 @@ bool linked_drop_older(const struct merge_state *, const struct merge_rows *name
 
 /* Advances this node's purge for the erasures up to cleaned_lsn. Sets *reason if it is not complete. */
 void purge_run(dw_engine *, dw_lsn cleaned_lsn, struct erasure_reason *);
+int erasure_flush_store(dw_engine *); /* waits for the flush */
 /* Removes the commits that name erased keys from the files in DIR/diverged. */
 int diverged_files_erase(dw_engine *);
 

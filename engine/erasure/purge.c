@@ -29,7 +29,7 @@ static int waits(struct erasure_reason *reason, const char *text) {
   return DW_WOULD_BLOCK;
 }
 
-static int flush_store(dw_engine *e) {
+int erasure_flush_store(dw_engine *e) {
   struct store_ref *ref = store_ref_get(e);
   const int rc = ref->store->ops->flush(ref->store, true);
   store_ref_put(ref);
@@ -107,7 +107,7 @@ static int trim_log(dw_engine *e, struct purge *p, struct erasure_reason *reason
 /* Before the rewrite, this leaves the readers' snapshots behind in the old store, so that the compaction need not keep
  * their data. After it, this replaces the MANIFEST, which names keys, and the caches. The flush shortens the replay. */
 static int reopen_store(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
-  const int rc = p->asked ? DW_OK : flush_store(e);
+  const int rc = p->asked ? DW_OK : erasure_flush_store(e);
   if (rc) return rc;
   const bool pending = reopen_on_request(e, !p->asked);
   p->asked = true;

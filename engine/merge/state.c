@@ -11,7 +11,6 @@
 #include "engine/core/access.h"
 #include "engine/merge/tasks.h"
 #include "wal/base/minmax.h"
-#include "wal/base/service/clock.h"
 
 static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o', ABSENCE_KEY = 'a', CLOCK_KEY = 'c';
 #define MARK_BYTES 16u /* the origin's id, and the LSN */
@@ -261,27 +260,6 @@ int merge_save_progress(struct merge *m, dw_batch *out) {
 
 int merge_save_absence(struct merge *m, dw_batch *out, const struct merge_rows *rows) {
   return save(m, out, NS_PEER_MARKS, &ABSENCE_KEY, rows);
-}
-
-void merge_note_time(dw_engine *e, uint64_t source, struct linked_time time) {
-  struct merge *m = merge_of(e);
-  const uint64_t monotonic_ms = env_mono_ms(engine_env(e));
-  pthread_mutex_lock(&m->clock_mu);
-  linked_clock_note(&m->linked_clock, source, time, monotonic_ms);
-  pthread_mutex_unlock(&m->clock_mu);
-}
-
-struct linked_time merge_time(dw_engine *e, uint64_t wall_ms) {
-  struct merge *m = merge_of(e);
-  const uint64_t monotonic_ms = env_mono_ms(engine_env(e));
-  pthread_mutex_lock(&m->clock_mu);
-  const struct linked_time time = linked_clock_read(&m->linked_clock, wall_ms, monotonic_ms);
-  pthread_mutex_unlock(&m->clock_mu);
-  return time;
-}
-
-uint64_t merge_write_ms(struct write_view *v) {
-  return merge_time(write_view_engine(v), write_view_now_ms(v)).ms;
 }
 
 int merge_advance_clock(struct merge *m, struct write_view *v, dw_batch *out, uint64_t to_ms) {

@@ -27,13 +27,17 @@ static bool is_feed_line(int reader, off_t start) {
   return pread(reader, text, sizeof text - 1, start) > 0 && memcmp(text, beginning, strlen(text)) == 0;
 }
 
+int output_open_reader(int fd) {
+  char path[32];
+  snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+  return open(path, O_RDONLY | O_CLOEXEC);
+}
+
 bool cut_line_remove(int fd) {
   struct stat st;
-  char path[32];
   if (fstat(fd, &st) || !S_ISREG(st.st_mode) || !st.st_size) return true;
   if (!(fcntl(fd, F_GETFL) & O_APPEND) && lseek(fd, 0, SEEK_CUR) != st.st_size) return true;
-  snprintf(path, sizeof path, "/proc/self/fd/%d", fd); /* a shell opens the file only for writing */
-  const int reader = open(path, O_RDONLY | O_CLOEXEC);
+  const int reader = output_open_reader(fd);
   if (reader < 0) return false;
   const off_t start = find_last_line(reader, st.st_size);
   const bool whole = start == st.st_size || (start >= 0 && is_feed_line(reader, start) && ftruncate(fd, start) == 0 &&

@@ -1,12 +1,11 @@
 /* See earlier_output.h. */
 #include "replication/cli/feed/earlier_output.h"
 
-#include <fcntl.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "replication/cli/feed/cut_line.h"
 #include "replication/cli/feed/feed_client.h"
 #include "wal/base/minmax.h"
 
@@ -38,10 +37,8 @@ dw_position earlier_output_position(int fd) {
   static char tail[TAIL_BYTES + 1];
   const dw_position none = {0};
   struct stat st;
-  char path[32];
   if (fstat(fd, &st) || !S_ISREG(st.st_mode)) return none;
-  snprintf(path, sizeof path, "/proc/self/fd/%d", fd); /* a shell opens the file only for writing */
-  const int reader = open(path, O_RDONLY | O_CLOEXEC);
+  const int reader = output_open_reader(fd);
   if (reader < 0) return none;
   const size_t n = (size_t)least((uint64_t)st.st_size, TAIL_BYTES);
   const bool whole = pread(reader, tail, n, st.st_size - (off_t)n) == (ssize_t)n;
