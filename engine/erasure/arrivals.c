@@ -142,7 +142,8 @@ static bool source_pulled(const struct erasure_link *l, struct slice key, uint64
 static bool drop_older(const struct erasure_arrival *a, struct merge *m, const struct erasure *r, struct slice key) {
   bool dropped = false;
   if (erasure_peer_stage(r, a->link->source) >= ERASURE_DELETED) return false;
-  if (a->age.since_ms <= r->requested_ms) dropped = linked_drop_older(&m->state, &m->state.progress, r, key, &m->joined);
+  if (a->age.since_ms <= r->requested_ms)
+    dropped = linked_drop_older(&m->state, &m->state.progress, r, key, &m->joined);
   if (source_pulled(a->link, key, r->requested_ms))
     dropped |= linked_drop_older(&m->state, &a->link->history, r, key, &m->joined);
   return dropped;

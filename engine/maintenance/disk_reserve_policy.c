@@ -10,8 +10,8 @@
 #define PLENTY_BYTES (16384 * MIB) /* with this much free, there is time to enlarge the reserve later */
 #define PLENTY_MAX_BYTES (64 * MIB)
 #define FILLS_SOON_BYTES (1024 * MIB) /* writers can use this much between two steps */
-#define GROW_STEP_BYTES (64 * MIB) /* some file systems write the zeros, and the maintenance job has other duties */
-#define RETRY_NS (60 * SECOND)     /* after an attempt, if nothing has changed since */
+#define GROW_STEP_BYTES (64 * MIB)    /* some file systems write the zeros, and the maintenance job has other duties */
+#define RETRY_NS (60 * SECOND)        /* after an attempt, if nothing has changed since */
 #define RETRY_SOON_NS (2 * SECOND)
 #define IDLE_NS (4 * SECOND) /* a node is idle if its log grows by less than IDLE_BYTES in this time */
 #define IDLE_BYTES MIB

@@ -41,11 +41,12 @@ static bool leave_to_operator(dw_engine *e, const struct lost_at_start *lost) {
   char why[400];
   if (!lost->doubtful[0]) return false;
   if (leave_to_successor(e, lost)) return true;
-  snprintf(why, sizeof why,
-           "it lacks an erasure that its archive has, and cannot tell why. (1) If another primary has replaced it, "
-           "rejoin it. (2) If its disk was rolled back, stop it, run 'dabbawal declare-copy DIR' and start it. (3) If a "
-           "copy of this cluster has used the archive, delete the object erasures/%s there, and restart this node",
-           lost->doubtful);
+  snprintf(
+      why, sizeof why,
+      "it lacks an erasure that its archive has, and cannot tell why. (1) If another primary has replaced it, "
+      "rejoin it. (2) If its disk was rolled back, stop it, run 'dabbawal declare-copy DIR' and start it. (3) If a "
+      "copy of this cluster has used the archive, delete the object erasures/%s there, and restart this node",
+      lost->doubtful);
   withhold_begin(e, lost->last_lsn, why);
   return true;
 }

@@ -303,7 +303,8 @@ static int write_history(struct link_source *s, struct buf *out) {
     rc = link_place_find(s->e, links[i].name, &place);
     if (rc || !place.age.since_ms || get_u64(place.origin.cluster) != puller_cluster(s)) continue;
     (void)link_prefixes_decode(link_settings_prefixes(&links[i], room), &prefixes);
-    rc = erasure_history_add(out, link_bytes_of(&s->summary.progress), link_merge_prefixes(&prefixes), place.age.since_ms);
+    rc = erasure_history_add(out, link_bytes_of(&s->summary.progress), link_merge_prefixes(&prefixes),
+                             place.age.since_ms);
   }
   free(links);
   return rc;

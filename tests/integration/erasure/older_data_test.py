@@ -168,13 +168,14 @@ def a_start_with_a_slow_clock_finds_the_erasure(old, follower):
 def a_follower_with_a_client_certificate_causes_only_a_warning(primary, reader):
     for words in (("init",), ("node", "primary", HOST), ("client", "reader")):
         dabbawal("certs", *words)
-    primary.start("--node-id", 1, "--tls-dir", pathlib.Path("certs/node-primary").absolute(), "--tls", "optional")
+    optional = "--tls", "optional"
+    primary.start("--node-id", 1, "--tls-dir", pathlib.Path("certs/node-primary").absolute(), *optional)
     add_user(primary, "root")
     add_user(primary, "reader", "+@replicate")
     primary.admin("SET", "customer", SECRET)
     shutil.copytree(primary.stop().dir, "copy")
     primary.start()
-    reader.start("--node-id", 2, "--primary", primary.peer, "--tls-dir", pathlib.Path("certs/client-reader").absolute(), "--tls", "optional")
+    reader.start("--node-id", 2, "--primary", primary.peer, "--tls-dir", pathlib.Path("certs/client-reader").absolute(), *optional)
     primary.await_log("has caught up")
     await_("the erasure", lambda: tool("erase", primary.dir, "customer", "--wait").returncode == 0)
     await_("the follower to apply it", lambda: "complete" in reader.admin("DW.ERASE", "LIST"))
