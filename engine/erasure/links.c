@@ -15,6 +15,15 @@ static bool is_withheld(const struct erasure *r, const struct erasure_export *x)
          (r->earlier_peers || (r->purged_ms && r->recorded_lsn <= x->start_lsn));
 }
 
+/* An erasure is not linked if its keys were not. But a puller has them if this cluster has lost that it linked them. */
+static bool travels(const struct erasure *r, const struct merge_state *s, struct merge_prefixes p) {
+  for (size_t i = 0; !r->linked && i < p.count; i++) {
+    const struct merge_row *linked = merge_rows_match(&s->settings, ROW_LINKED, slice_of_bytes(p.at[i]));
+    if (linked && r->recorded_lsn < linked->holder && erasure_may_match(r, p.at[i])) return true;
+  }
+  return r->linked;
+}
+
 int erasures_export(dw_engine *e, dw_snapshot *snapshot, struct erasure_export *x, int (*send)(void *, dw_bytes),
                     void *arg) {
   struct erasure_set set = {0};
@@ -25,7 +34,7 @@ int erasures_export(dw_engine *e, dw_snapshot *snapshot, struct erasure_export *
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
     struct erasure *r = erasure_set_at(&set, i);
     (void)erasure_raise_peer(r, s.cluster, r->purged_ms ? ERASURE_PURGED : r->stage); /* also if it was reopened */
-    if (r->linked && !is_withheld(r, x)) rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
+    if (travels(r, &s, x->prefixes) && !is_withheld(r, x)) rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
   }
   merge_state_free(&s);
   buf_free(&set.bytes);
@@ -60,22 +69,31 @@ struct import {
   struct copy ours;
 };
 
-/* The first connection cannot be in the future. If it seems to be, a clock has been corrected, or the source has gone
- * back to older data. Without an LSN, only the time protects this cluster's values, so it then stays. */
+/* The first connection cannot be in the future. If it seems to be, a clock has been corrected. Without an LSN, only the
+ * time protects this cluster's values, so it then stays. */
 struct link_age link_age_update(struct link_age age, uint64_t now_ms, dw_lsn source_lsn) {
   if (!age.since_ms) return (struct link_age){now_ms, source_lsn + 1};
-  if (!age.start_lsn) return age;
-  return (struct link_age){least(age.since_ms, now_ms), least(age.start_lsn, source_lsn + 1)};
+  if (age.start_lsn) age.since_ms = least(age.since_ms, now_ms);
+  return age;
+}
+
+/* A source that goes back to older data uses its LSNs again. That is assumed only if the erasure turns up on a later
+ * connection, and its time lies between the link's start and now. */
+static bool may_have_reused_lsn(const struct import *im) {
+  const struct erasure_arrival *a = im->arrival;
+  return a->source_lsn + 1 != a->age.start_lsn && !im->ours.record.earlier_peers &&
+         im->theirs.requested_ms <= merge_write_ms(a->view) + CLOCK_TOLERANCE_MS;
 }
 
 /* The source's log orders the link and the source's own requests without clocks. It cannot show when a third cluster
- * made a request, nor when an erasure that the source has applied again was first recorded. */
+ * made a request, nor when an erasure that the source has applied again from its archive was first recorded. */
 static bool is_older_than_link(const struct import *im) {
   const struct link_age *age = &im->arrival->age;
   const struct erasure *r = &im->theirs;
-  if (r->recorded_lsn < age->start_lsn) return true;
-  if (age->start_lsn && !r->remote && im->ours.unknown) return false;
-  return r->requested_ms < age->since_ms;
+  const bool by_time = r->requested_ms < age->since_ms;
+  if (r->recorded_lsn < age->start_lsn) return by_time || !may_have_reused_lsn(im);
+  const bool is_new_request = !r->remote && r->recorded_ms <= r->requested_ms && im->ours.unknown;
+  return by_time && !(age->start_lsn && is_new_request);
 }
 
 /* An older release does not say whether the links behind it are new. But this cluster hears of another one as soon as

@@ -8,6 +8,7 @@
 
 struct erasure_export {
   uint64_t puller;    /* its cluster */
+  struct merge_prefixes prefixes;
   bool older_release; /* it may delete its own values for an erasure that is older than its link */
   dw_lsn start_lsn;   /* where its link was when it connected */
   dw_lsn sent_lsn;    /* 0 at first */
@@ -53,6 +54,7 @@ struct erasure_arrival {
   const struct erasure_suspects *suspects;
   struct merge_prefixes prefixes;
   struct link_age age;
+  dw_lsn source_lsn; /* as for link_age_update */
   bool in_snapshot;
   struct write_view *view;
   dw_batch *out;

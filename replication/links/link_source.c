@@ -135,6 +135,7 @@ static int check_puller(struct link_source *s) {
 }
 
 struct enable_write {
+  bool again; /* the puller has already pulled from this cluster */
   size_t n;
   uint8_t prefixes[LINK_PREFIXES_BYTES];
 };
@@ -143,7 +144,7 @@ static int decide_enable(void *arg, struct write_view *v, dw_batch *out) {
   const struct enable_write *w = arg;
   struct link_prefixes prefixes;
   (void)link_prefixes_decode((dw_bytes){w->prefixes, w->n}, &prefixes);
-  return merge_link_prefixes(v, out, link_merge_prefixes(&prefixes));
+  return (w->again ? merge_relink_prefixes : merge_link_prefixes)(v, out, link_merge_prefixes(&prefixes));
 }
 
 static void enable_done(void *arg, int rc, dw_lsn lsn) {
@@ -167,6 +168,7 @@ static int start_keeping_records(struct link_source *s) {
     return rc == DW_INVALID ? permanent(s, rc) : rc;
   struct enable_write *w = malloc(sizeof *w);
   if (!w) return dw_fail_nomem(sizeof *w);
+  w->again = s->hello.position.lsn != 0;
   w->n = s->hello.prefixes.size;
   memcpy(w->prefixes, s->hello.prefixes.data, w->n);
   rc = features_check(s->e, BLOCK_FEATURE_MULTI_PRIMARY);
@@ -250,6 +252,7 @@ static int take_hello(struct link_source *s, const void *message, size_t n, uint
   s->stage = WELCOMING;
   s->known.origin = s->hello.origin;
   s->export = (struct erasure_export){.puller = puller_cluster(s),
+                                      .prefixes = link_merge_prefixes(&s->prefixes),
                                       .older_release = !(s->hello.flags & LINK_CHECKS_ERASURES),
                                       .start_lsn = s->hello.position.lsn};
   return merge_filter_create(s->hello.origin, s->hello.progress, &s->known.at_start);

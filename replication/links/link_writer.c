@@ -126,6 +126,7 @@ static int merge_batch(const struct link_writer *w, const struct write *write, s
                                     .suspects = &write->suspects,
                                     .prefixes = link_merge_prefixes(&w->prefixes),
                                     .age = age,
+                                    .source_lsn = w->source_lsn,
                                     .in_snapshot = !b->has_position || b->ends_snapshot,
                                     .view = v,
                                     .out = out};

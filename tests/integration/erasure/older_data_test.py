@@ -198,7 +198,64 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
     assert primary.call("GET", "customer") == SECRET
 
 
-play(a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
+def pull(node, source):
+    dabbawal("link", "add", node.resp, "in", source.resp)
+    source.set("mark", mark := token())
+    await_("the link", lambda: node.call("GET", "mark") == mark)
+
+
+def fill(node):
+    for i in range(30):
+        node.set("filler", i)
+
+
+def start_named(source, puller, *flags):
+    dabbawal("merge", "name", source.start(*flags).resp, "source")
+    dabbawal("merge", "name", puller.start().resp, "puller")
+
+
+def erase_in_the_copy(source, puller):
+    """The source goes back to before the link, and erases while the link is paused."""
+    fill(source)
+    pull(puller, source)
+    dabbawal("link", "pause", puller.resp, "in")
+    puller.set("customer:own", SECRET)
+    erase(go_back_to_the_copy(source).start(), "--prefix", "customer")
+    await_complete(source)
+    dabbawal("link", "resume", puller.resp, "in")
+    await_complete(puller)
+    assert puller.call("MGET", "customer", "customer:own", "other") == [None, None, "stays"]
+
+
+def an_erasure_with_a_reused_lsn_covers_the_link(source, puller):
+    start_named(source, puller)
+    pull(puller, source)
+    dabbawal("link", "remove", puller.resp, "in")
+    erase_in_the_copy(copy_and_restart(source), puller)
+
+
+def an_erasure_reaches_a_puller_that_the_source_had_lost(source, puller):
+    start_named(source, puller)
+    erase_in_the_copy(copy_and_restart(source), puller)
+
+
+def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
+    archiving = ("--archive", f"file://{source.processes.dir}/archive", "--archive-interval", "50ms")
+    start_named(source, puller, *archiving)
+    pull(puller, source)
+    dabbawal("link", "remove", puller.resp, "in")
+    puller.set("customer:own", "unrelated")
+    fill(copy_and_restart(source))
+    erase(source, "--prefix", "customer")
+    await_complete(source)
+    pull(puller, go_back_to_the_copy(source).start("--name", "without-archive"))
+    source.restart(*archiving)
+    await_complete(puller)
+    assert puller.call("MGET", "customer", "customer:own") == [None, "unrelated"]
+
+
+play(an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
+     an_erasure_that_is_applied_again_spares_a_later_link, a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
      the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
      a_follower_has_the_erasure, a_start_with_a_slow_clock_finds_the_erasure,
      a_follower_with_a_client_certificate_causes_only_a_warning, a_copy_of_the_cluster_does_not_stop_the_primary)
