@@ -113,8 +113,8 @@ static int see_lock(void *arg, const dw_lock *l) {
 
 static int keep_locked_key(void *arg, const dw_lock *l) {
   struct cleanup *c = arg;
-  struct erasure *r;
-  const int rc = erasure_set_match(c->set, l->key.data, l->key.size, &r);
+  struct erasure *r = NULL;
+  const int rc = l->is_range ? DW_OK : erasure_set_match(c->set, l->key.data, l->key.size, &r);
   return rc || !r ? rc
                   : later_writes_add_key(c->later, database_ns(l->database), (struct slice){l->key.data, l->key.size});
 }
@@ -123,7 +123,9 @@ static int keep_locked_key(void *arg, const dw_lock *l) {
  * after the erasure is a later write, and its keys cannot be changed while it holds them. */
 static int abort_if_erased(void *arg, const dw_prepared *p) {
   struct cleanup *c = arg;
-  const int rc = dw_prepared_locks(c->e, NULL, &p->id, see_lock, &(struct lock_check){c, p->prepared_ms});
+  const bool is_later = c->later->start && p->prepared_ms >= c->later->start->wall_ns / 1000000u;
+  const int rc =
+      is_later ? DW_OK : dw_prepared_locks(c->e, NULL, &p->id, see_lock, &(struct lock_check){c, p->prepared_ms});
   if (rc == DW_OK) return dw_prepared_locks(c->e, NULL, &p->id, keep_locked_key, c);
   return rc == DW_CONFLICT ? dw_prepared_abort(c->e, NULL, &p->id, DW_PREPARED_FORCE, NULL) : rc;
 }

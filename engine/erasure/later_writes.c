@@ -148,8 +148,10 @@ int later_writes_add_block(struct later_writes *w, const struct wal_block *b, dw
   const uint8_t *raw = NULL;
   size_t n = 0, at = 0;
   int rc = b->h.kind == BLOCK_COMMITS ? wal_block_raw(b, &w->scratch, &raw, &n) : DW_OK;
-  for (dw_lsn lsn = b->h.first_lsn; rc == DW_OK && at < n && lsn <= last; lsn++)
-    if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK) rc = add_commit(w, &commit, b->h.wall_ns / 1000000u);
+  for (dw_lsn lsn = b->h.first_lsn; rc == DW_OK && at < n && lsn <= last; lsn++) {
+    const uint64_t written_ms = !w->start ? b->h.wall_ns / 1000000u : lsn > w->start->start.lsn ? UINT64_MAX : 0;
+    if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK) rc = add_commit(w, &commit, written_ms);
+  }
   return rc;
 }
 

@@ -6,12 +6,16 @@
 #include "engine/collections/collection.h"
 #include "engine/erasure/record.h"
 
+struct epoch_record;
 struct wal_block;
 
-/* Set the first two members, and zero the rest. */
+/* Set the first three members, and zero the rest. */
 struct later_writes {
   struct erasure_set *erasures;
   uint64_t tag; /* the cluster's value tag */
+  /* NULL in a restore. Otherwise the start that has lost the erasures: all commits after it stay, whatever their time.
+   */
+  const struct epoch_record *start;
   struct buf notes, scratch;
   bool sorted;
 };

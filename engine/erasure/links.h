@@ -7,7 +7,7 @@
 /* ---- for a link's source --------------------------------------------------------------------------- */
 
 struct erasure_export {
-  uint64_t puller;    /* its cluster */
+  uint64_t puller; /* its cluster */
   struct merge_prefixes prefixes;
   bool older_release; /* it may delete its own values for an erasure that is older than its link */
   dw_lsn start_lsn;   /* where its link was when it connected */

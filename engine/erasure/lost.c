@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "dabbawal_admin.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "engine/role/withhold.h"
@@ -74,6 +75,13 @@ static bool lacks_erasure(dw_engine *e, uint64_t recorded_ms) {
   return lacks;
 }
 
+/* The follower may be one of a copy that has run beside this node. The erasure's time and its age both tell whether it
+ * came before the start. If they disagree, a clock is wrong, and this node must have another sign that it is behind. */
+static bool is_confirmed(const struct epoch_record *start, struct erasure_evidence seen) {
+  const bool clocks_agree = seen.later_epoch && start->wall_ns / 1000000u >= seen.recorded_ms;
+  return clocks_agree || start->gap == DW_GAP_COPY || start[-1].epoch == seen.reached.epoch;
+}
+
 /* A promotion can lose only an erasure that was in doubt, unless it was forced. Neither may stop the new primary. Nor
  * may an epoch that it began while it ran, which any follower can cause. */
 void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, size_t count, uint64_t node_id,
@@ -81,7 +89,7 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   char why[240];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
   if (!start || start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
-  if (withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
+  if (!is_confirmed(start, seen) || withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
   if (!trusted) {
     engine_log(e, DW_LOG_WARN,
                "node %" PRIu64 " reports an erasure that this primary has lost, but it has only a client certificate, "
@@ -125,12 +133,12 @@ static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
 }
 
 /* The records come last, so that the next start finds the erasures missing again if this one fails. */
-int erasures_apply_lost(dw_engine *e, struct erasure_set *set, dw_lsn since_lsn, uint64_t *kept) {
+int erasures_apply_lost(dw_engine *e, struct erasure_set *set, const struct epoch_record *start, uint64_t *kept) {
   int rc = engine_upgrade(e, true, NULL);
-  struct later_writes writes = {.erasures = set, .tag = engine_value_tag(e)};
+  struct later_writes writes = {.erasures = set, .tag = engine_value_tag(e), .start = start};
   struct cleanup c = {.e = e, .set = set, .restoring = true, .later = &writes};
   for (size_t i = 0; i < erasure_set_count(set); i++) erasure_set_at(set, i)->keys = 0;
-  if (rc == DW_OK) rc = find_later_writes(e, since_lsn, &writes);
+  if (rc == DW_OK) rc = find_later_writes(e, start->start.lsn, &writes);
   if (rc == DW_OK) rc = cleanup_delete_older(&c);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++)
     rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, erasure_set_at(set, i)}, NULL);

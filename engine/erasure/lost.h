@@ -30,9 +30,9 @@ uint64_t erasures_evidence_ms(dw_engine *);
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
                              bool trusted, struct erasure_evidence);
 
-/* For a primary that has no users yet. Deletes the keys, apart from what was written to them after `since_lsn`, and
+/* For a primary that has no users yet. Deletes the keys, apart from what was written to them since `start`, and
  * records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and
  * deletes nothing, if the log cannot show those writes. */
-int erasures_apply_lost(dw_engine *, struct erasure_set *, dw_lsn since_lsn, uint64_t *kept);
+int erasures_apply_lost(dw_engine *, struct erasure_set *, const struct epoch_record *start, uint64_t *kept);
 
 #endif

@@ -56,7 +56,7 @@ static void apply(dw_engine *e, struct lost_at_start *lost) {
   uint64_t kept = 0;
   const size_t count = erasure_set_count(&lost->set);
   if (leave_to_operator(e, lost) || !count || leave_to_successor(e, lost)) return;
-  const int rc = erasures_apply_lost(e, &lost->set, lost->since_lsn, &kept);
+  const int rc = erasures_apply_lost(e, &lost->set, &lost->start, &kept);
   const struct dw_message why = dw_error_keep();
   if (rc == DW_OK) {
     engine_log(e, DW_LOG_WARN,

@@ -79,9 +79,13 @@ struct history {
   struct erasure_set own;
   struct epoch_record *epochs;
   size_t count;
+  dw_lsn oldest_lsn; /* the log has the commits after it */
 };
 
 static int load_history(dw_engine *e, struct history *h) {
+  struct engine_positions positions;
+  engine_positions(e, &positions);
+  h->oldest_lsn = positions.oldest.lsn;
   const size_t cap = engine_epochs(e, NULL, 0);
   if (!(h->epochs = calloc(cap, sizeof *h->epochs))) return dw_fail_nomem(cap * sizeof *h->epochs);
   h->count = least(cap, engine_epochs(e, h->epochs, cap));
@@ -101,19 +105,38 @@ static bool ran_as_copy(const struct history *h, const struct epoch_record *sinc
 }
 
 /* A follower's copy that is opened as the primary counts as promoted, but is a start too. */
+static bool is_failover(const struct epoch_record *epoch) {
+  return epoch->reason == EPOCH_PROMOTED && epoch->gap != DW_GAP_COPY;
+}
+
+/* Searches backwards for a start that may have left the erasure's history, whatever the clocks say: that of a copy, or
+ * one inside the erasure's epoch. It stops at a failover, and where the log begins. */
+static const struct epoch_record *find_fork(const struct history *h, const struct epoch_record *at, dw_point erasure) {
+  for (; at > h->epochs && at->start.lsn >= h->oldest_lsn && !is_failover(at); at--) {
+    if (erasure.epoch && epoch_term(erasure.epoch) < epoch_term(at[-1].epoch)) break;
+    if (at->start.lsn < erasure.lsn && (at->gap == DW_GAP_COPY || at[-1].epoch == erasure.epoch)) return at;
+  }
+  return NULL;
+}
+
+/* A fork that seems older than the erasure may have had a slow clock, or its original may have gone on. An operator
+ * decides that, by declaring a copy. The writes since the fork stay in either case. */
 static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r, uint64_t epoch,
                                 struct lost_at_start *lost) {
   const struct erasure_evidence seen =
       erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, erasure_age_ms(e, r->recorded_ms));
-  const struct epoch_record *start = erasure_lost_by(h->epochs, h->count, seen);
-  if (!start || (start->reason == EPOCH_PROMOTED && start->gap != DW_GAP_COPY) || is_covered(&h->own, r)) return DW_OK;
+  const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
+  const struct epoch_record *start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, seen.reached);
+  if (!by_time && (r->remote || !seen.later_epoch)) return DW_OK;
+  if (!start) start = by_time;
+  if (!start || is_failover(start) || is_covered(&h->own, r)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
   lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
-  if (!r->remote && !ran_as_copy(h, start)) {
+  if (!r->remote && !ran_as_copy(h, by_time ? by_time : start + 1)) {
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;
   }
-  lost->since_lsn = erasure_set_count(&lost->set) ? least(lost->since_lsn, start->start.lsn) : start->start.lsn;
+  if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
   lost->any_own |= !r->remote;
   return erasure_set_add(&lost->set, r);
 }

@@ -4,6 +4,7 @@
 
 #include "dabbawal_erasure.h"
 #include "replication/archive/log/archive_erasures.h"
+#include "wal/format.h"
 
 #define LOST_ERASURES_MAX 1000u
 
@@ -21,10 +22,10 @@ int lost_erasures_find(dw_engine *, struct bucket *, const struct hash128 *clust
 /* Zero-initialize it, and free set.bytes. */
 struct lost_at_start {
   struct erasure_set set;
-  dw_lsn since_lsn;  /* where the first start that lost one began */
-  dw_lsn last_lsn;   /* the highest LSN at which one was recorded */
-  bool any_own;      /* one was requested in this cluster */
-  bool by_successor; /* one was recorded by a later primary */
+  struct epoch_record start; /* the earliest one that has lost an erasure of the set */
+  dw_lsn last_lsn;           /* the highest LSN at which one was recorded */
+  bool any_own;              /* one was requested in this cluster */
+  bool by_successor;         /* one was recorded by a later primary */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
    * started from a copy; or "". It is not in `set`. */
   char doubtful[DW_ERASURE_ID_BYTES];

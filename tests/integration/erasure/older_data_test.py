@@ -29,6 +29,12 @@ def go_back_to_the_copy(node):
     return node
 
 
+def fill(node):
+    """Takes the log beyond the LSNs that a copy reaches."""
+    for i in range(30):
+        node.set("filler", i)
+
+
 def await_refusal(node, remedy):
     says(eventually("a refusal", lambda: node.ask("GET", "other"), lambda reply: reply != "stays"), "STALE", remedy)
     for words in READS:
@@ -165,6 +171,24 @@ def a_start_with_a_slow_clock_finds_the_erasure(old, follower):
     await_refusal(old, "node 2")
 
 
+def writes_of_a_copy_with_a_slow_clock_stay(node):
+    archiving = ("--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms")
+    fill(copy_and_restart(node.start(*archiving)))
+    erase(node, "--prefix", "customer")
+    await_complete(node)
+    for rounds in (0, 2):  # the restart comes before or after the erasure's LSN
+        go_back_to_the_copy(node).env = faked_clock(FAKETIME="-1h")
+        node.start("--name", "without-archive").set("customer:2", "new")
+        node.pipeline("MULTI", "SET customer:3 prepared", ("DW.PREPARE", prepared := token(), "ACCEPTRISK"))
+        for _ in range(rounds):
+            fill(node)
+        node.stop().env = {}
+        await_refusal(node.start(*archiving), "declare-copy")
+        dabbawal("declare-copy", node.stop().dir)
+        node.start().call("DW.COMMIT", prepared)
+        assert node.call("MGET", "customer", "customer:2", "customer:3") == [None, "new", "prepared"]
+
+
 def a_follower_with_a_client_certificate_causes_only_a_warning(primary, reader):
     for words in (("init",), ("node", "primary", HOST), ("client", "reader")):
         dabbawal("certs", *words)
@@ -192,21 +216,18 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
     erase(clone, "customer")
     await_complete(clone)
     dabbawal("declare-copy", primary.resp)  # begins an epoch after the erasure, as the stray's higher epoch would
-    stray.restart("--node-id", 2, "--primary", primary.listen)
-    await_("the refusal", lambda: "refused" in stray.problems())
-    primary.set("other", "new")
-    assert primary.call("GET", "customer") == SECRET
+    for clock in ("+0", "-1h", "+1h"):
+        stray.stop().env = faked_clock(FAKETIME=clock)
+        stray.start("--node-id", 2, "--primary", primary.listen)
+        await_("the refusal", lambda: "refused" in stray.log()[stray.log_start:])
+        primary.set("other", "new")
+        assert primary.call("GET", "customer") == SECRET
 
 
 def pull(node, source):
     dabbawal("link", "add", node.resp, "in", source.resp)
     source.set("mark", mark := token())
     await_("the link", lambda: node.call("GET", "mark") == mark)
-
-
-def fill(node):
-    for i in range(30):
-        node.set("filler", i)
 
 
 def start_named(source, puller, *flags):
@@ -258,4 +279,5 @@ play(an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_t
      an_erasure_that_is_applied_again_spares_a_later_link, a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
      the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
      a_follower_has_the_erasure, a_start_with_a_slow_clock_finds_the_erasure,
-     a_follower_with_a_client_certificate_causes_only_a_warning, a_copy_of_the_cluster_does_not_stop_the_primary)
+     writes_of_a_copy_with_a_slow_clock_stay, a_follower_with_a_client_certificate_causes_only_a_warning,
+     a_copy_of_the_cluster_does_not_stop_the_primary)
