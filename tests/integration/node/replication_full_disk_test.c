@@ -28,9 +28,11 @@ static struct cluster cluster;
 static struct cluster_node *const primary = &cluster.node[0], *const follower = &cluster.node[1];
 static char disk[400];
 static bool mounted;
+static uint64_t whole_reserve; /* its size when the disk was first filled */
 
 static void setup(void) {
   mounted = own_mounts(); /* before there are threads */
+  whole_reserve = 0;
   cluster_init(&cluster);
   snprintf(disk, sizeof disk, "%s/disk", cluster.root);
   ck_assert_int_eq(mkdir(disk, 0755), 0);
@@ -70,6 +72,23 @@ static void fill_disk(void) {
   ck_assert_int_ge(fd, 0);
   while (write(fd, zeros, sizeof zeros) > 0) continue;
   close(fd);
+}
+
+static bool uses_reserve(const struct cluster_node *n) {
+  return reserve_file_size(env_posix(), n->dir) < whole_reserve;
+}
+
+/* Like fill_disk, but takes nothing while the node uses its reserve. A flush that fails makes the node release a part
+ * of it, and no node can recover if another program takes that too. */
+static void fill_beside_reserve(const struct cluster_node *n) {
+  char path[500];
+  struct stat before = {0};
+  if (!whole_reserve) whole_reserve = reserve_file_size(env_posix(), n->dir);
+  if (uses_reserve(n)) return;
+  snprintf(path, sizeof path, "%s/other", disk);
+  (void)stat(path, &before);
+  fill_disk();
+  if (before.st_size && uses_reserve(n)) ck_assert_int_eq(truncate(path, before.st_size), 0);
 }
 
 static const char *random_value(void) {
@@ -121,7 +140,7 @@ static void put_keys(struct cluster_node *on_disk, uint64_t life_ms) {
 static void fill_until_refused(void) {
   for (size_t bytes = VALUE_BYTES; bytes; bytes /= 16) {
     int rc;
-    do fill_disk();
+    do fill_beside_reserve(primary);
     while ((rc = dw_put(primary->e, NULL, "x", 1, random_value(), bytes, NULL)) == DW_OK);
     ck_assert_msg(rc == DW_NO_SPACE, "%s: %s", dw_rc_name(rc), dw_last_error());
   }
@@ -145,7 +164,7 @@ START_TEST(writes_resume_after_keys_are_removed_with_no_free_bytes) {
   if (_i == AFTER_RESTART) {
     (void)dw_close(primary->e); /* the closing mark may not fit */
     primary->e = NULL;
-    fill_disk();
+    fill_beside_reserve(primary);
     node_open(primary);
   }
   /* If a flush of the store has run out of space, even deletes are refused until the store is reopened. */
@@ -227,10 +246,12 @@ START_TEST(a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space) {
   put_keys(follower, 0);
   await_same(primary, follower);
   while (!(dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL)) {
-    fill_disk();
+    fill_beside_reserve(follower);
     ck_assert_int_eq(put(0), DW_OK);
     AWAIT("the follower", has(follower, 0));
     await_same(primary, follower);
+    /* Further puts could use up their half of the reserve before the next measurement. */
+    AWAIT("the report", !uses_reserve(follower) || dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL);
   }
   ck_assert_int_eq(put(1), DW_OK);
   ck_assert_int_eq(delete_keys(2, KEYS), DW_OK);
