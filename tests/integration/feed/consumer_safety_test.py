@@ -17,13 +17,23 @@ from scenes import play, says
 SMALL_LOG = ("--durability", "os", "--segment-bytes", "256KiB")  # cheap to copy
 
 
+def await_followers(primary, count):
+    """A notice depends on what the followers have reported to the primary, which lags behind what they have applied."""
+    def caught_up(status):
+        return [follower["applied_lsn"] for follower in status["followers"]] == [status["written_lsn"]] * count
+
+    primary.await_status("the followers", caught_up)
+
+
 def start_async_pair(n1, n2):
     common = ("--peers", f"{n1.listen},{n2.listen}", *SMALL_LOG)
     n1.start(*common, "--mode", "async")
     n2.start(*common, "--primary", n1.listen)
     await_failover_ready(n1, n2)
+    await_followers(n1, 1)
     n1.call("DW.FEED", "CREATE", "copy")
-    n2.await_lsn("applied_lsn", n1.set("first", 1))
+    n1.set("first", 1)
+    await_followers(n1, 1)
 
 
 def acknowledged_lsn(node):
@@ -182,16 +192,8 @@ def a_consumer_needs_a_snapshot_after_a_forced_promotion_is_undone(n1, n2):
     says(warnings, "--snapshot")
 
 
-def await_followers(primary, count):
-    def caught_up(status):
-        return [follower["applied_lsn"] for follower in status["followers"]] == [status["written_lsn"]] * count
-
-    primary.await_status("the followers", caught_up)
-
-
 def a_return_to_a_primary_that_never_heard_of_its_successor_is_reported(n1, n2):
     start_async_pair(n1, n2)
-    await_followers(n1, 1)
     n1.call("DW.FEED", "CREATE", "idle")
     await_followers(n1, 1)
     fork = n1.status()["written_lsn"]
@@ -256,7 +258,9 @@ def append_from_two_primaries(n1, n2, *flags):
 
     dabbawal("upgrade", "finish", n1.start(*SMALL_LOG, "--mode", "async", *flags).resp)
     n1.call("DW.FEED", "CREATE", "copy")
-    n2.start(*SMALL_LOG, "--primary", n1.listen).await_lsn("applied_lsn", n1.set("first", 1))
+    n2.start(*SMALL_LOG, "--primary", n1.listen)
+    n1.set("first", 1)
+    await_followers(n1, 1)
     assert append(n1) == append(n1) == []
     await_followers(n1, 1)
     fork = n1.status()["written_lsn"]
@@ -301,7 +305,8 @@ def lose_the_log_tail(node, position, *readers):
 def a_consumer_is_told_of_commits_that_a_power_failure_dropped(n1, n2):
     start_async_pair(n1, n2)
     n1.restart()
-    n2.await_lsn("applied_lsn", n1.set("second", 1))
+    n1.set("second", 1)
+    await_followers(n1, 1)
     names, lines, _ = run_once(n1)
     assert names == ["failover", "first", "commit", "second", "commit"] and lines[0]["lsn"] >= lines[2]["lsn"], lines
     lost, positions = lose_the_log_tail(n1, lines[-1]["position"], n2, n1)
