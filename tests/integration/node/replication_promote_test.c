@@ -234,6 +234,12 @@ static void *promote_thread(void *arg) {
   return (void *)(intptr_t)dw_promote(n->e, NULL);
 }
 
+/* A replaced primary is fenced only until it has become a follower. */
+static bool has_stepped_down(struct cluster_node *n, const dw_status *s, uint64_t unused) {
+  (void)n, (void)unused;
+  return s->fenced || s->role == DW_FOLLOWER;
+}
+
 START_TEST(of_two_candidates_at_once_no_two_acknowledge) {
   cluster_open_three(&c);
   node_fill(p, 0, 10, 100);
@@ -253,11 +259,19 @@ START_TEST(of_two_candidates_at_once_no_two_acknowledge) {
   dw_status s1, s2;
   node_status(f1, &s1);
   node_status(f2, &s2);
-  if (both && s2.epoch > s1.epoch) won = f2;
+  if (both && s2.role == DW_PRIMARY && s2.epoch >= s1.epoch) won = f2; /* f1 may already follow it */
   if (!won) promote(won = f1);
   struct cluster_node *other = won == f1 ? f2 : f1;
-  if (both) await_status(other, "fenced", fenced, 1);
+  if (both) await_status(other, "the earlier winner to step down", has_stepped_down, 0);
+  node_status(won, &s1);
+  node_status(other, &s2);
   ck_assert_int_eq(dw_follow(other->e, won->listen), DW_OK);
+  /* A loser that has promised itself a later epoch fences the winner on first contact. The operator then asks again. */
+  if (!both && s2.promised_epoch > s1.epoch) {
+    await_status(won, "the winner to step down", has_stepped_down, 0);
+    ck_assert_int_eq(dw_follow(won->e, NULL), DW_OK);
+    promote(won);
+  }
   await_streaming(won, 1);
   node_put(won, "x", "1");
   await_same(won, other);
