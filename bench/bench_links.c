@@ -37,7 +37,7 @@ struct local_case {
 };
 
 static int decide_link(void *prefix, struct write_view *v, dw_batch *out) {
-  return merge_link_prefixes(v, out, (struct merge_prefixes){&(dw_bytes){prefix, strlen(prefix)}, 1});
+  return merge_link_prefixes(v, out, (struct merge_prefixes){&(dw_bytes){prefix, strlen(prefix)}, 1}, 0);
 }
 
 static void write_locally(const void *arg, struct measured *m) {

@@ -15,27 +15,35 @@ static bool is_withheld(const struct erasure *r, const struct erasure_export *x)
          (r->earlier_peers || (r->purged_ms && r->recorded_lsn <= x->start_lsn));
 }
 
-/* An erasure is not linked if its keys were not. But a puller has them if this cluster has lost that it linked them. */
-static bool travels(const struct erasure *r, const struct merge_state *s, struct merge_prefixes p) {
-  for (size_t i = 0; !r->linked && i < p.count; i++) {
+/* A cluster that goes back to older data can lose a link. It then treats the link's keys as its own, although the
+ * puller still has them. Returns true if the erasure may cover such keys. A puller that met this cluster only after the
+ * request cannot have them, and must not get the hash. */
+static bool covers_lost_link(const struct erasure *r, const struct merge_state *s, struct merge_prefixes p,
+                             const struct merge_rows *puller_progress) {
+  if (!merge_knew(puller_progress, s->cluster, r->requested_ms)) return false;
+  for (size_t i = 0; i < p.count; i++) {
     const struct merge_row *linked = merge_rows_match(&s->settings, ROW_LINKED, slice_of_bytes(p.at[i]));
     if (linked && r->recorded_lsn < linked->holder && erasure_may_match(r, p.at[i])) return true;
   }
-  return r->linked;
+  return false;
 }
 
 int erasures_export(dw_engine *e, dw_snapshot *snapshot, struct erasure_export *x, int (*send)(void *, dw_bytes),
                     void *arg) {
   struct erasure_set set = {0};
   struct merge_state s = {0};
+  struct merge_rows progress = {0};
   uint8_t bytes[ERASURE_RECORD_MAX_BYTES];
   int rc = erasures_changed(e, snapshot, &x->sent_lsn, &set);
   if (rc == DW_OK && set.bytes.len) rc = merge_state_read(e, &(struct keyspace){.snapshot = snapshot}, &s);
+  if (rc == DW_OK && set.bytes.len) rc = merge_rows_decode(&progress, slice_of_bytes(x->progress));
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
     struct erasure *r = erasure_set_at(&set, i);
     (void)erasure_raise_peer(r, s.cluster, r->purged_ms ? ERASURE_PURGED : r->stage); /* also if it was reopened */
-    if (travels(r, &s, x->prefixes) && !is_withheld(r, x)) rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
+    if ((r->linked || covers_lost_link(r, &s, x->prefixes, &progress)) && !is_withheld(r, x))
+      rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
   }
+  merge_rows_free(&progress);
   merge_state_free(&s);
   buf_free(&set.bytes);
   return rc;
@@ -69,10 +77,14 @@ struct import {
   struct copy ours;
 };
 
-/* The first connection cannot be in the future. If it seems to be, a clock has been corrected. Without an LSN, only the
+/* An older release stored no LSN. The link's position can stand in for it: the source's later erasures are newer than
+ * the link, and the link has already brought the earlier ones that were.
+ *
+ * The first connection cannot be in the future. If it seems to be, a clock has been corrected. Without an LSN, only the
  * time protects this cluster's values, so it then stays. */
-struct link_age link_age_update(struct link_age age, uint64_t now_ms, dw_lsn source_lsn) {
+struct link_age link_age_update(struct link_age age, uint64_t now_ms, dw_lsn source_lsn, dw_lsn reached_lsn) {
   if (!age.since_ms) return (struct link_age){now_ms, source_lsn + 1};
+  if (!age.start_lsn && reached_lsn) age.start_lsn = reached_lsn + 1;
   if (age.start_lsn) age.since_ms = least(age.since_ms, now_ms);
   return age;
 }
@@ -87,22 +99,22 @@ static bool may_have_reused_lsn(const struct import *im) {
 
 /* The source's log orders the link and the source's own requests without clocks. It cannot show when a third cluster
  * made a request, nor when an erasure that the source has applied again from its archive was first recorded. */
-static bool is_older_than_link(const struct import *im) {
+static bool precedes_this_link(const struct import *im) {
   const struct link_age *age = &im->arrival->age;
   const struct erasure *r = &im->theirs;
   const bool by_time = r->requested_ms < age->since_ms;
   if (r->recorded_lsn < age->start_lsn) return by_time || !may_have_reused_lsn(im);
   const bool is_new_request = !r->remote && r->recorded_ms <= r->requested_ms && im->ours.unknown;
-  return by_time && !(age->start_lsn && is_new_request);
+  return by_time && !(is_new_request && (age->start_lsn || r->recorded_lsn > im->arrival->source_lsn));
 }
 
 /* An older release does not say whether the links behind it are new. But this cluster hears of another one as soon as
  * links connect the two. */
-static bool is_older_than_links(const struct import *im, const struct merge_state *s) {
+static bool precedes_any_link(const struct import *im, const struct merge_state *s) {
   const struct erasure *r = &im->theirs;
   for (uint32_t i = 0; !r->links_checked && i < r->peer_count; i++)
     if (r->peers[i].cluster != im->own && !merge_knew(&s->progress, r->peers[i].cluster, r->requested_ms)) return true;
-  return r->earlier_peers || is_older_than_link(im);
+  return r->earlier_peers || precedes_this_link(im);
 }
 
 /* Loads or creates this cluster's record with the id, and adds the stages of the other clusters. */
@@ -201,7 +213,7 @@ int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   if (rc || (rc = merge_begin(a->view, &m))) return rc;
   im.own = m->state.cluster;
   rc = open_copy(&im, &im.theirs.id, &im.ours);
-  im.spares = is_older_than_links(&im, &m->state);
+  im.spares = precedes_any_link(&im, &m->state);
   /* What this cluster writes from now on must be newer than the request, whatever its own clock says. */
   if (rc == DW_OK && im.ours.unknown) rc = merge_advance_clock(m, a->view, a->out, im.theirs.requested_ms + 1);
   if (im.ours.changed && im.ours.record.remote) check_clock(&im);

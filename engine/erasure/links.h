@@ -7,7 +7,8 @@
 /* ---- for a link's source --------------------------------------------------------------------------- */
 
 struct erasure_export {
-  uint64_t puller; /* its cluster */
+  uint64_t puller;   /* its cluster */
+  dw_bytes progress; /* that of its summary, when it connected */
   struct merge_prefixes prefixes;
   bool older_release; /* it may delete its own values for an erasure that is older than its link */
   dw_lsn start_lsn;   /* where its link was when it connected */
@@ -27,10 +28,11 @@ int erasure_history_add(struct buf *history, dw_bytes progress, struct merge_pre
 /* When a link first connected. Each of its commits stores this. All zeros before the first. */
 struct link_age {
   uint64_t since_ms; /* in the shared time; if an older release has run the link, this may be a later time */
-  dw_lsn start_lsn;  /* the source's next LSN at that moment; 0 if an older release has run the link */
+  dw_lsn start_lsn;  /* the source's next LSN at that moment, or when an older release last ran the link; or 0 */
 };
-/* Returns the age that a commit must store. `source_lsn` is where the current connection began in the source's log. */
-struct link_age link_age_update(struct link_age, uint64_t now_ms, dw_lsn source_lsn);
+/* Returns the age that a commit must store. `source_lsn` is where the current connection began in the source's
+ * log. `reached_lsn` is the position that the link had before this connection, or 0. */
+struct link_age link_age_update(struct link_age, uint64_t now_ms, dw_lsn source_lsn, dw_lsn reached_lsn);
 
 /* The state of one connection. It holds the linked erasures, in 1.3 KB each. */
 struct erasure_link;

@@ -204,7 +204,7 @@ int merge_filter_needs_snapshot(const struct merge_filter *f, dw_bytes skipped, 
 
 /* ---- merging --------------------------------------------------------------------------------------- */
 
-static int link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_lsn relinked_lsn) {
+int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_lsn relinked_lsn) {
   struct merge *m;
   int rc = merge_begin(v, &m);
   struct merge_rows *settings = &m->state.settings;
@@ -220,14 +220,6 @@ static int link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefi
   const struct merge_row name = name_row(&m->state); /* a restore may change the id from which the default comes */
   if (!merge_rows_match(settings, ROW_NAME, (struct slice){0})) rc = merge_rows_add(settings, &name);
   return rc ? rc : merge_save_settings(m, v, out);
-}
-
-int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p) {
-  return link_prefixes(v, out, p, 0);
-}
-
-int merge_relink_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p) {
-  return link_prefixes(v, out, p, write_view_lsn(v));
 }
 
 static int load_incoming(struct write_view *v, dw_bytes record_key, struct merge **m, struct merge_key *k) {

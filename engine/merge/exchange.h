@@ -87,11 +87,9 @@ int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *ou
 
 /* Returns the shared time of the write. Use it for every time that is compared with one of another cluster. */
 uint64_t merge_write_ms(struct write_view *);
-/* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. */
-int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes);
-/* The same for prefixes that were linked in a history that this cluster has lost. It stores the commit's LSN as the
- * `holder` of their ROW_LINKED, because a puller may have keys that this cluster has since treated as its own. */
-int merge_relink_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes);
+/* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. `relinked_lsn` is the
+ * commit's LSN if the prefixes were linked in a history that this cluster has lost, and otherwise 0. */
+int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes, dw_lsn relinked_lsn);
 /* Returns DW_CONFLICT if this cluster has forgotten the source of a link. Call it first in each write of the link. */
 int merge_check_source(struct write_view *, struct merge_origin_bytes);
 /* Sees the merge's `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It

@@ -284,7 +284,7 @@ static int add_link(const dw_link *l, struct write_view *v, dw_batch *out) {
   uint8_t room[LINK_PREFIXES_BYTES];
   struct link_prefixes prefixes;
   (void)link_prefixes_decode(link_settings_prefixes(l, room), &prefixes);
-  int rc = merge_link_prefixes(v, out, link_merge_prefixes(&prefixes));
+  int rc = merge_link_prefixes(v, out, link_merge_prefixes(&prefixes), 0);
   if (rc == DW_OK) rc = change_count(v, out, 1);
   if (rc == DW_OK) rc = put_setting(out, l);
   return rc ? rc : link_place_put(out, l->name, &(struct link_place){.generation = write_view_lsn(v)});

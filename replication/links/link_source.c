@@ -144,7 +144,7 @@ static int decide_enable(void *arg, struct write_view *v, dw_batch *out) {
   const struct enable_write *w = arg;
   struct link_prefixes prefixes;
   (void)link_prefixes_decode((dw_bytes){w->prefixes, w->n}, &prefixes);
-  return (w->again ? merge_relink_prefixes : merge_link_prefixes)(v, out, link_merge_prefixes(&prefixes));
+  return merge_link_prefixes(v, out, link_merge_prefixes(&prefixes), w->again ? write_view_lsn(v) : 0);
 }
 
 static void enable_done(void *arg, int rc, dw_lsn lsn) {
@@ -252,6 +252,7 @@ static int take_hello(struct link_source *s, const void *message, size_t n, uint
   s->stage = WELCOMING;
   s->known.origin = s->hello.origin;
   s->export = (struct erasure_export){.puller = puller_cluster(s),
+                                      .progress = s->hello.progress,
                                       .prefixes = link_merge_prefixes(&s->prefixes),
                                       .older_release = !(s->hello.flags & LINK_CHECKS_ERASURES),
                                       .start_lsn = s->hello.position.lsn};

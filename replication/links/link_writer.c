@@ -38,7 +38,7 @@ struct link_writer {
   struct merge_filter *snapshot_progress; /* may be NULL */
   struct link_prefixes prefixes;
   uint64_t epoch;
-  dw_lsn source_lsn;
+  dw_lsn source_lsn, reached_lsn; /* as for link_age_update */
   struct erasure_link *erasures;
 
   /* The sequence number of the last write that was not refused. Only decide uses it. The stored number alone could be
@@ -99,6 +99,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
     return rc;
   }
   w->source_lsn = o->source_lsn;
+  w->reached_lsn = o->place.position.lsn;
   w->place.origin = o->origin;
   w->accepted = o->place.sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
@@ -169,7 +170,8 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK && !stored.has_position && w->snapshot_progress)
     rc = merge_incoming_names(v, out, w->snapshot_progress);
   bool partly = false;
-  const struct link_age age = stored.age = link_age_update(stored.age, merge_write_ms(v), w->source_lsn);
+  const struct link_age age = stored.age =
+      link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);
   if (rc == DW_OK) rc = merge_batch(w, write, age, v, out, &partly);
   write_view_end_group_if_slow(v);

@@ -5,10 +5,9 @@ import pathlib
 import re
 import shutil
 import sys
-import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_a_write, await_complete, erase, erasures
+from markers import archive_a_write, await_complete, erase, erasures, pass_tolerance, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, free_ports
 from scenes import PASSWORD, add_user, play, says
@@ -148,22 +147,6 @@ def a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure(a, c):
     for node in (a, c):
         await_complete(node)
         assert node.redis.mget("customer:after", "customer:after a restart") == [b"newer"] * 2
-
-
-def pull(node, source):
-    dabbawal("link", "add", node.resp, source.name, source.resp)
-    source.set(f"for {node.name}", 1)
-    await_("the link", lambda: node.redis.exists(f"for {node.name}"))
-
-
-def pass_tolerance():
-    """A cluster knows another one's time only to within the delay of a message."""
-    time.sleep(1)
-
-
-def start_named(*nodes):
-    for node in nodes:
-        dabbawal("merge", "name", node.start().resp, node.name)
 
 
 def a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way(a, b, c):

@@ -14,7 +14,7 @@ import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import dabbawal, tool
-from processes import eventually
+from processes import await_, eventually
 
 ZSTD = ctypes.CDLL("libzstd.so.1")
 ZSTD.ZSTD_findFrameCompressedSize.restype = ZSTD.ZSTD_decompress.restype = ctypes.c_ssize_t
@@ -85,3 +85,27 @@ def archive_a_write(node):
 
 def report(node, erasure, *words):
     return json.loads(dabbawal("erasure", "status", node.resp, erasure, "--json", *words))
+
+
+def start_named(*nodes):
+    """Starts those that do not run yet, and gives each cluster its node's name."""
+    for node in nodes:
+        dabbawal("merge", "name", (node if node.is_running() else node.start()).resp, node.name)
+
+
+def deliver(source, *pullers, prefix=""):
+    """Returns once the pullers have the source's earlier writes."""
+    key = f"{prefix}tick:{time.monotonic_ns()}"
+    source.set(key, 1)
+    await_("the links", lambda: all(puller.call("EXISTS", key) for puller in pullers))
+
+
+def pull(node, source):
+    """Adds a link with the source's name, and returns once it has connected."""
+    dabbawal("link", "add", node.resp, source.name, source.resp)
+    deliver(source, node)
+
+
+def pass_tolerance():
+    """A cluster knows another one's time only to within the delay of a message."""
+    time.sleep(1)

@@ -9,7 +9,7 @@ import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, archive_a_write, await_complete, await_reason, erase, erasures, report
+from markers import Markers, archive_a_write, await_complete, await_reason, deliver, erase, erasures, report
 from nodes import dabbawal, encode, read_reply, tool
 from processes import HOST, PATIENCE_S, await_, free_ports
 from scenes import play, says
@@ -75,13 +75,6 @@ def start(**nodes):
 
 def link(puller, source, *words, name="in"):
     dabbawal("link", "add", puller.resp, name, source.resp, *words)
-
-
-def deliver(source, *pullers, prefix=""):
-    """Returns once the pullers have the source's earlier writes."""
-    key = f"{prefix}tick:{time.monotonic_ns()}"
-    source.set(key, 1)
-    await_("the links", lambda: all(puller.redis.exists(key) for puller in pullers))
 
 
 def write_earlier(node, key, value=1):

@@ -6,7 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, await_complete, block_of, erase, erasures, token
+from markers import Markers, await_complete, block_of, erase, erasures, pass_tolerance, pull, start_named, token
 from nodes import HOST, dabbawal, faked_clock, tool
 from processes import await_, eventually
 from scenes import add_user, play, says
@@ -224,26 +224,15 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
         assert primary.call("GET", "customer") == SECRET
 
 
-def pull(node, source):
-    dabbawal("link", "add", node.resp, "in", source.resp)
-    source.set("mark", mark := token())
-    await_("the link", lambda: node.call("GET", "mark") == mark)
-
-
-def start_named(source, puller, *flags):
-    dabbawal("merge", "name", source.start(*flags).resp, "source")
-    dabbawal("merge", "name", puller.start().resp, "puller")
-
-
 def erase_in_the_copy(source, puller):
     """The source goes back to before the link, and erases while the link is paused."""
     fill(source)
     pull(puller, source)
-    dabbawal("link", "pause", puller.resp, "in")
+    dabbawal("link", "pause", puller.resp, source.name)
     puller.set("customer:own", SECRET)
     erase(go_back_to_the_copy(source).start(), "--prefix", "customer")
     await_complete(source)
-    dabbawal("link", "resume", puller.resp, "in")
+    dabbawal("link", "resume", puller.resp, source.name)
     await_complete(puller)
     assert puller.call("MGET", "customer", "customer:own", "other") == [None, None, "stays"]
 
@@ -251,7 +240,7 @@ def erase_in_the_copy(source, puller):
 def an_erasure_with_a_reused_lsn_covers_the_link(source, puller):
     start_named(source, puller)
     pull(puller, source)
-    dabbawal("link", "remove", puller.resp, "in")
+    dabbawal("link", "remove", puller.resp, source.name)
     erase_in_the_copy(copy_and_restart(source), puller)
 
 
@@ -260,11 +249,30 @@ def an_erasure_reaches_a_puller_that_the_source_had_lost(source, puller):
     erase_in_the_copy(copy_and_restart(source), puller)
 
 
+def a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure(source, puller, newcomer):
+    start_named(source, puller, newcomer)
+    erase(source, "before the link")
+    await_complete(source)
+    pass_tolerance()
+    pull(puller, copy_and_restart(source))
+    dabbawal("link", "pause", puller.resp, source.name)
+    erase(go_back_to_the_copy(source).start(), "customer")
+    await_complete(source, 2)
+    pass_tolerance()
+    dabbawal("link", "resume", puller.resp, source.name)
+    await_("the erasure", lambda: erasures(puller) and puller.call("GET", "customer") is None)
+    pull(newcomer, source)
+    last = erase(source, "linked")
+    for node, count in ((puller, 2), (newcomer, 1)):
+        await_("the last erasure", lambda node=node: last in [one["id"] for one in erasures(node)])
+        assert len(erasures(node)) == count, erasures(node)
+
+
 def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
     archiving = ("--archive", f"file://{source.processes.dir}/archive", "--archive-interval", "50ms")
-    start_named(source, puller, *archiving)
+    start_named(source.start(*archiving), puller)
     pull(puller, source)
-    dabbawal("link", "remove", puller.resp, "in")
+    dabbawal("link", "remove", puller.resp, source.name)
     puller.set("customer:own", "unrelated")
     fill(copy_and_restart(source))
     erase(source, "--prefix", "customer")
@@ -276,7 +284,8 @@ def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
 
 
 play(an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
-     an_erasure_that_is_applied_again_spares_a_later_link, a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
+     a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure, an_erasure_that_is_applied_again_spares_a_later_link,
+     a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
      the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
      a_follower_has_the_erasure, a_start_with_a_slow_clock_finds_the_erasure,
      writes_of_a_copy_with_a_slow_clock_stay, a_follower_with_a_client_certificate_causes_only_a_warning,

@@ -233,7 +233,7 @@ static int link_groups(void *cluster, struct write_view *v, dw_batch *out) {
   size_t n = 0;
   for (const struct linked_link *l = c->w->links; l < c->w->links + c->w->links_n; l++)
     if (l->from == c || l->to == c) prefixes[n++] = group_prefix(l->groups);
-  return merge_link_prefixes(v, out, (struct merge_prefixes){prefixes, n});
+  return merge_link_prefixes(v, out, (struct merge_prefixes){prefixes, n}, 0);
 }
 
 /* Some keys exist before they are linked. B is in every group, so the rules name it. */

@@ -77,7 +77,7 @@ static dw_merge_status status(int i) {
 
 static int decide_link(void *arg, struct write_view *v, dw_batch *out) {
   (void)arg;
-  return merge_link_prefixes(v, out, prefixes);
+  return merge_link_prefixes(v, out, prefixes, 0);
 }
 
 static void link_all(void) {

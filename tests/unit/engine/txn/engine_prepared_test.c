@@ -642,7 +642,7 @@ START_TEST(eviction_skips_locked_keys) {
 END_TEST
 
 static int decide_link(void *prefix, struct write_view *v, dw_batch *out) {
-  return merge_link_prefixes(v, out, (struct merge_prefixes){&(dw_bytes){TEXT(prefix)}, 1});
+  return merge_link_prefixes(v, out, (struct merge_prefixes){&(dw_bytes){TEXT(prefix)}, 1}, 0);
 }
 
 START_TEST(linked_keys_are_prepared_only_at_home_and_no_new_link_breaks_a_commit) {
