@@ -233,6 +233,8 @@ def a_script_that_overtakes_a_repeat_closes_the_subscribers_of_its_channel(proce
     nodes[1].thaw()
     if subscriber.file.peek(1):  # after a stall, the script may come too late to overtake
         expect(subscriber, *"ab")
+    else:
+        expect_closed(router, subscriber)
 
 
 def a_restart_closes_a_subscriber_that_lacks_events(processes):
