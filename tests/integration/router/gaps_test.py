@@ -138,6 +138,7 @@ def behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not(processe
     mute(relay, subscriber)
     nodes[0].call("PUBLISH", "news", "lost")
     kill_and_promote(*nodes)
+    router.call("PUBLISH", "news", "after the gap")
     expect_closed(router, subscriber, events)
 
 
