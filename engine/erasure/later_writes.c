@@ -92,6 +92,10 @@ enum later_part later_writes_find(struct later_writes *w, uint8_t ns, struct sli
   return has_note(w, whole, by_note) ? LATER_WHOLE_KEY : has_note(w, whole, by_key) ? LATER_ELEMENTS : LATER_NOTHING;
 }
 
+bool later_writes_has_element(struct later_writes *w, uint8_t ns, struct slice key, struct slice name) {
+  return has_note(w, (struct note){key_hash(ns, key), name_hash(name)}, by_note);
+}
+
 void later_writes_free(struct later_writes *w) {
   buf_free(&w->notes);
   buf_free(&w->scratch);

@@ -30,6 +30,8 @@ bool later_writes_is_locked(struct later_writes *, uint8_t ns, struct slice key)
 
 enum later_part { LATER_NOTHING, LATER_ELEMENTS, LATER_WHOLE_KEY };
 enum later_part later_writes_find(struct later_writes *, uint8_t ns, struct slice key);
+/* For LATER_ELEMENTS: returns true if the field or member is one of them. */
+bool later_writes_has_element(struct later_writes *, uint8_t ns, struct slice key, struct slice name);
 /* For LATER_ELEMENTS: removes the collection's older elements, or the key if it has no others. Sets *kept if the key
  * stays. */
 int later_writes_remove_older(struct later_writes *, const struct keyspace *, uint8_t ns, struct slice key, bool *kept);

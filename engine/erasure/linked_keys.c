@@ -132,12 +132,22 @@ static int match_record(struct cleanup *c, struct slice record_key, struct merge
   return merge_key_parse(record_key, k) ? erasure_set_match(c->set, k->key.data, k->key.n, r) : DW_OK;
 }
 
-static int visit_record(void *c, struct slice record_key, struct slice value) {
+static void mark_linked(void *arg, struct erasure *r) {
+  (void)arg;
+  r->links_checked |= !r->linked;
+  r->linked = true;
+}
+
+/* A start that has lost an erasure may have linked its keys since. The links must then carry the erasure. */
+static int visit_record(void *arg, struct slice record_key, struct slice value) {
+  struct cleanup *c = arg;
   struct merge_key k;
   struct erasure *r;
   (void)value;
-  const int rc = match_record(c, record_key, &k, &r);
-  return rc || !r ? rc : cleanup_queue(c, record_key);
+  int rc = match_record(c, record_key, &k, &r);
+  if (rc || !r) return rc;
+  if (c->restoring && c->later->start) rc = erasure_set_each_match(c->set, k.key.data, k.key.n, mark_linked, NULL);
+  return rc ? rc : cleanup_queue(c, record_key);
 }
 
 struct loaded {
@@ -189,15 +199,16 @@ static bool has_overwritten_write(const struct merge *m) {
 
 /* For the pass in which this cluster applies the erasure. A record does not tell SET from EXPIRE or APPEND, so any
  * string that the cluster has written until now may hold erased data. A value that has lost a conflict counts too,
- * because the conflict log has it. So does a field or a member, which may only seem newer because of a wrong clock. */
-static bool may_hold_erased_data(const struct removal *x) {
+ * because the conflict log has it. So does a field or a member, which may only seem newer because of a wrong clock.
+ * Another cluster's older value counts as well, because that cluster may have lost it and cannot count it then. */
+static bool may_hold_erased_data(const struct removal *x, const struct erasure *r) {
   const struct loaded *l = &x->loaded;
   const struct merge_record *record = &l->m->record;
   const uint64_t own = l->m->state.cluster;
   bool has_value = false;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++) {
     if (e->kind != MERGE_VALUE && e->kind != MERGE_FOLDED) continue;
-    if (e->origin.cluster == own) return true;
+    if (e->origin.cluster == own || hybrid_time_ms(e->time) < r->requested_ms) return true;
     has_value = true;
   }
   for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++)
@@ -214,7 +225,7 @@ static void drop_for(void *arg, struct erasure *r) {
   const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
   if (!(r->remote || x->also_own_erasures) || r->cleaned_lsn) return;
   x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
-  r->kept_keys += !x->also_own_erasures && may_hold_erased_data(x);
+  r->kept_keys += !x->also_own_erasures && may_hold_erased_data(x, r);
   r->keys += x->counts && was_shown && shown->kind == MERGE_NO_VERSION;
 }
 
@@ -255,11 +266,29 @@ static bool may_keep_older(struct cleanup *c, const struct merge_key *k) {
   return later_writes_find(c->later, ns, k->key) != LATER_NOTHING && !later_writes_is_locked(c->later, ns, k->key);
 }
 
+/* Like an expiry, this leaves no tombstone that could beat a newer write. */
+static int remove_all_versions(struct write_view *v, dw_batch *out, struct loaded *l) {
+  const int rc = merge_key_update(l->m, v, out, &l->key, &(struct merge_update){.kind = MERGE_EXPIRE});
+  return rc ? rc : merge_key_show(v, out, &l->key, l->rule, &(struct merge_visible){0});
+}
+
+/* A start that has lost an erasure may have linked a key, so that its record is newer than its value. The pullers must
+ * lose that value too. */
+static bool is_unchanged_since_start(struct cleanup *c, const struct merge_key *k) {
+  const uint8_t ns = database_ns(k->database);
+  const enum later_part part = later_writes_find(c->later, ns, k->key);
+  if (!c->later->start) return false;
+  return part == LATER_NOTHING ||
+         (part == LATER_ELEMENTS && k->has_field && !later_writes_has_element(c->later, ns, k->key, k->field));
+}
+
 /* A restored key has not had the requester's own delete, so a counter goes too. */
 static int remove_restored(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
   struct loaded l;
   bool covered = false;
   int rc = load(c, v, record_key, &l);
+  if (rc == DW_OK && !l.erasure->remote && l.shown.exists && is_unchanged_since_start(c, &l.key))
+    return remove_all_versions(v, out, &l);
   if (rc == DW_OK && !l.erasure->remote && may_keep_older(c, &l.key)) return remove_older(c, v, out, record_key, true);
   if (rc || !l.erasure->remote || !l.shown.exists) return rc;
   const struct merge_record *record = &l.m->record;
@@ -270,8 +299,7 @@ static int remove_restored(struct cleanup *c, struct write_view *v, dw_batch *ou
     covered |= took_part(&l.m->state, l.erasure, record->sums[i].origin.cluster);
   if (!covered || hybrid_time_ms(merge_record_time(record)) >= l.erasure->requested_ms) return DW_OK;
   l.erasure->keys++;
-  rc = merge_key_update(l.m, v, out, &l.key, &(struct merge_update){.kind = MERGE_EXPIRE});
-  return rc ? rc : merge_key_show(v, out, &l.key, l.rule, &(struct merge_visible){0});
+  return remove_all_versions(v, out, &l);
 }
 
 static int decide_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {

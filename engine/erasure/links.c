@@ -16,11 +16,14 @@ static bool is_withheld(const struct erasure *r, const struct erasure_export *x)
 }
 
 /* A cluster that goes back to older data can lose a link. It then treats the link's keys as its own, although the
- * puller still has them. Returns true if the erasure may cover such keys. A puller that met this cluster only after the
- * request cannot have them, and must not get the hash. */
-static bool covers_lost_link(const struct erasure *r, const struct merge_state *s, struct merge_prefixes p,
+ * puller still has them. Returns true if the erasure may cover such keys. The puller must have been linked in the lost
+ * history, and the erasure must be later than that history's start, because the hash lets it test a guess. Its position
+ * or the time at which it met this cluster shows that. */
+static bool covers_lost_link(const struct erasure *r, const struct merge_state *s, const struct erasure_export *x,
                              const struct merge_rows *puller_progress) {
-  if (!merge_knew(puller_progress, s->cluster, r->requested_ms)) return false;
+  const struct merge_prefixes p = x->prefixes;
+  const bool follows_fork = x->first_lost_lsn && r->recorded_lsn >= x->first_lost_lsn;
+  if (!follows_fork && !merge_knew(puller_progress, s->cluster, r->requested_ms)) return false;
   for (size_t i = 0; i < p.count; i++) {
     const struct merge_row *linked = merge_rows_match(&s->settings, ROW_LINKED, slice_of_bytes(p.at[i]));
     if (linked && r->recorded_lsn < linked->holder && erasure_may_match(r, p.at[i])) return true;
@@ -40,7 +43,7 @@ int erasures_export(dw_engine *e, dw_snapshot *snapshot, struct erasure_export *
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
     struct erasure *r = erasure_set_at(&set, i);
     (void)erasure_raise_peer(r, s.cluster, r->purged_ms ? ERASURE_PURGED : r->stage); /* also if it was reopened */
-    if ((r->linked || covers_lost_link(r, &s, x->prefixes, &progress)) && !is_withheld(r, x))
+    if ((r->linked || covers_lost_link(r, &s, x, &progress)) && !is_withheld(r, x))
       rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
   }
   merge_rows_free(&progress);
@@ -206,6 +209,12 @@ static void check_clock(const struct import *im) {
              id, (unsigned long long)((their_ms - now_ms) / 1000u));
 }
 
+/* The source cannot delete the values that it has lost, so only their times can. If its request seems older than the
+ * last of its lost commits, a clock is wrong, and some of those values may stay. */
+static bool may_miss_lost_values(const struct import *im) {
+  return im->ours.unknown && !im->theirs.remote && im->theirs.requested_ms < im->arrival->lost_until_ms;
+}
+
 int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   struct import im = {.arrival = a};
   struct merge *m;
@@ -213,9 +222,11 @@ int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   if (rc || (rc = merge_begin(a->view, &m))) return rc;
   im.own = m->state.cluster;
   rc = open_copy(&im, &im.theirs.id, &im.ours);
+  if (may_miss_lost_values(&im)) im.ours.record.kept_keys = greatest(im.ours.record.kept_keys, (uint64_t)1);
   im.spares = precedes_any_link(&im, &m->state);
   /* What this cluster writes from now on must be newer than the request, whatever its own clock says. */
   if (rc == DW_OK && im.ours.unknown) rc = merge_advance_clock(m, a->view, a->out, im.theirs.requested_ms + 1);
+  if (rc == DW_OK && im.ours.unknown && !im.spares) rc = merge_note_known(m, a->out, a->source, im.theirs.requested_ms);
   if (im.ours.changed && im.ours.record.remote) check_clock(&im);
   if (rc == DW_OK) rc = erasure_each_carried(&im.theirs, a->prefixes.at, a->prefixes.count, import_prefix, &im);
   return rc ? rc : save_copy(&im, &im.ours);

@@ -10,9 +10,10 @@ struct erasure_export {
   uint64_t puller;   /* its cluster */
   dw_bytes progress; /* that of its summary, when it connected */
   struct merge_prefixes prefixes;
-  bool older_release; /* it may delete its own values for an erasure that is older than its link */
-  dw_lsn start_lsn;   /* where its link was when it connected */
-  dw_lsn sent_lsn;    /* 0 at first */
+  bool older_release;    /* it may delete its own values for an erasure that is older than its link */
+  dw_lsn start_lsn;      /* where its link was when it connected */
+  dw_lsn first_lost_lsn; /* of the commits that it has pulled and this cluster has lost; 0 if none are known */
+  dw_lsn sent_lsn;       /* 0 at first */
 };
 /* Calls `send` with the record of each linked erasure that has changed since the last call. */
 int erasures_export(dw_engine *, dw_snapshot *, struct erasure_export *, int (*send)(void *arg, dw_bytes record),
@@ -56,7 +57,9 @@ struct erasure_arrival {
   const struct erasure_suspects *suspects;
   struct merge_prefixes prefixes;
   struct link_age age;
-  dw_lsn source_lsn; /* as for link_age_update */
+  uint64_t source;        /* its cluster */
+  dw_lsn source_lsn;      /* as for link_age_update */
+  uint64_t lost_until_ms; /* when the link last pulled from a history that the source has lost; 0 if there is none */
   bool in_snapshot;
   struct write_view *view;
   dw_batch *out;

@@ -14,6 +14,16 @@
 
 #define OPEN_ERASURES_READ 256u /* by the thread that serves replication */
 
+const struct epoch_record *first_unshared_epoch(const struct epoch_record *epochs, size_t count,
+                                                const struct epoch_hashes *other) {
+  for (size_t i = count; other->count && i; i--) {
+    const uint64_t hash = epoch_record_hash(&epochs[i - 1]);
+    for (size_t k = 0; k < other->count; k++)
+      if (other->at[k] == hash) return i < count ? &epochs[i] : NULL;
+  }
+  return NULL;
+}
+
 uint64_t erasure_age_ms(dw_engine *e, uint64_t recorded_ms) {
   const uint64_t now_ms = env_wall_ms(engine_env(e));
   return now_ms < recorded_ms ? UINT64_MAX : now_ms - recorded_ms;
@@ -85,9 +95,11 @@ static bool is_confirmed(const struct epoch_record *start, struct erasure_eviden
 /* A promotion can lose only an erasure that was in doubt, unless it was forced. Neither may stop the new primary. Nor
  * may an epoch that it began while it ran, which any follower can cause. */
 void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, size_t count, uint64_t node_id,
-                             bool trusted, struct erasure_evidence seen) {
-  char why[240];
+                             bool trusted, struct erasure_evidence seen, const struct epoch_hashes *follower) {
+  char why[340];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
+  const struct epoch_record *fork = first_unshared_epoch(epochs, count, follower);
+  if (start && fork && fork < start) start = fork; /* a restart after the histories had diverged has lost nothing */
   if (!start || start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
   if (!is_confirmed(start, seen) || withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
   if (!trusted) {
@@ -99,7 +111,8 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   }
   snprintf(why, sizeof why,
            "it was started from older data, and lacks an erasure that node %" PRIu64
-           " has. Stop this node, promote that one, and rejoin this node as its follower",
+           " has. Stop this node, promote that one, and rejoin this node as its follower. If that node belongs to a "
+           "copy of this cluster, stop both and run 'dabbawal declare-copy DIR' on this one instead",
            node_id);
   withhold_begin(e, seen.reached.lsn, why);
   withhold_save(e); /* the follower does not come back once it is the primary */

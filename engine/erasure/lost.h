@@ -7,6 +7,17 @@
 #include "engine/core/engine.h"
 #include "engine/erasure/record.h"
 
+#define EPOCH_HASHES_MAX 32u
+
+/* The epoch_record_hash of a history's last epochs, newest first. An older release gives none. */
+struct epoch_hashes {
+  size_t count;
+  uint64_t at[EPOCH_HASHES_MAX];
+};
+/* Returns the first of these epochs that the other history lacks, or NULL if it has the last one or none. No I/O. */
+const struct epoch_record *first_unshared_epoch(const struct epoch_record *epochs, size_t count,
+                                                const struct epoch_hashes *other);
+
 /* Another history had an erasure from this time when it reached this position. The epoch is 0 if it is unknown. */
 struct erasure_evidence {
   dw_point reached;
@@ -28,7 +39,7 @@ uint64_t erasures_evidence_ms(dw_engine *);
 /* For a primary whose history differs from a follower's. Withholds the data (engine/role/withhold.h) if that shows
  * that a start of this node has lost an erasure. It only logs the claim of a follower that is not trusted. Blocks. */
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
-                             bool trusted, struct erasure_evidence);
+                             bool trusted, struct erasure_evidence, const struct epoch_hashes *follower);
 
 /* For a primary that has no users yet. Deletes the keys, apart from what was written to them since `start`, and
  * records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and

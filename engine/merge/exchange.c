@@ -335,6 +335,16 @@ static int learn_name(struct merge_state *s, struct merge_row name, uint64_t now
   return merge_rows_add(&s->progress, &name);
 }
 
+int merge_note_known(struct merge *m, dw_batch *out, uint64_t cluster, uint64_t time_ms) {
+  EACH_ROW(r, &m->state.progress, ROW_NAME) {
+    if (r->holder != cluster || r->origin.id <= time_ms) continue;
+    r->origin.id = time_ms;
+    m->trigger->loaded = false;
+    return merge_save_progress(m, out);
+  }
+  return DW_OK;
+}
+
 int merge_incoming_names(struct write_view *v, dw_batch *out, const struct merge_filter *source) {
   struct merge *m;
   bool changed = false;

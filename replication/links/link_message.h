@@ -35,7 +35,8 @@ enum link_flags {
   LINK_SAME = 4,         /* RECORDS: the digests are equal, so it has no entries */
   LINK_LAST = 8,         /* RECORDS: it completes the answer to a COMPARE */
   LINK_NOT_PRIMARY = 16, /* REFUSAL: another node of the cluster may accept */
-  LINK_CHECKS_ERASURES = 32 /* HELLO: an erasure that is older than the link deletes none of the puller's own values */
+  LINK_CHECKS_ERASURES = 32, /* HELLO: an erasure that is older than the link deletes none of the puller's values */
+  LINK_LOST_COMMITS = 64     /* WELCOME: the source lacks commits that the puller has had from it */
 };
 
 /* A decoded message points into its bytes. Fields that its type does not have are zero. */

@@ -218,6 +218,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                                         .origin = origin,
                                         .history = m->history,
                                         .source_lsn = m->position.lsn,
+                                        .source_lost_commits = m->flags & LINK_LOST_COMMITS,
                                         .epoch = p->epoch,
                                         .wake = p->opt.wake,
                                         .arg = p->opt.arg};

@@ -324,18 +324,22 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
                                          "link and add one to another cluster"));
   log_reader_register(s->e, &s->log.watch, s->hello.position.lsn);
   s->admitted = true;
+  dw_dropped lost;
+  const bool has_lost = log_position_check(s->e, &s->hello.position, &lost, NULL) == DW_DIVERGED;
+  if (has_lost && lost.exact) s->export.first_lost_lsn = lost.first;
   int rc = erasure_filter_create(s->e, &s->erasure_filter);
   if (rc == DW_OK) rc = read_summary(s, now_ns, &s->snapshot, &now);
   if (rc == DW_OK) rc = write_history(s, &s->entries);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
   *m = (struct link_message){.type = LINK_WELCOME,
+                             .flags = has_lost ? LINK_LOST_COMMITS : 0,
                              .cluster = self.cluster_id,
                              .name = {s->summary.name, strlen(s->summary.name)},
                              .origin = link_bytes_of(&s->summary.origin),
                              .history = link_bytes_of(&s->entries)};
   if (rc == DW_OK) {
     end_comparison(s);
-    m->flags = LINK_HAS_POSITION;
+    m->flags |= LINK_HAS_POSITION;
   } else {
     log_batch_clear(&s->log.batch);
     s->log.at = now;

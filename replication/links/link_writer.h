@@ -26,6 +26,7 @@ struct link_writer_options {
   struct merge_origin_bytes origin; /* of the source */
   dw_bytes history;                 /* from its WELCOME */
   dw_lsn source_lsn;                /* likewise: the position of the snapshot, or from which the stream goes on */
+  bool source_lost_commits;         /* likewise */
   uint64_t epoch;                   /* writes fail in any other epoch */
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);

@@ -293,8 +293,11 @@ static void check_erasures(const struct locate_job *j) {
   if (j->relay || !h->erased_ms || (j->decision.which != 'C' && j->decision.which != 'G')) return;
   dw_engine *e = j->peer->n->e;
   const dw_point reached = {h->applied.epoch, h->applied.lsn};
+  struct epoch_hashes epochs = {0};
+  for (; epochs.count < h->epoch_count && epochs.count < EPOCH_HASHES_MAX; epochs.count++)
+    epochs.at[epochs.count] = h->epochs[epochs.count].hash;
   erasures_check_follower(e, j->epochs, j->epoch_count, h->node_id, !j->peer->guest,
-                          erasure_evidence_of(e, reached, h->erased_ms, h->erasure_age_ms));
+                          erasure_evidence_of(e, reached, h->erased_ms, h->erasure_age_ms), &epochs);
 }
 
 /* No follower may get withheld data, or give up its own for it. */

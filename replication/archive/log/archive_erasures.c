@@ -36,18 +36,31 @@ static struct archive_name record_name(const struct hash128 *cluster, const stru
   return archive_name(cluster, rest);
 }
 
-/* Call it after the record was read, so that the epoch is not older than the record. */
-static int encode_object(dw_engine *e, const struct erasure *r, struct erasure_object *o) {
+/* Call it after the records were read, so that the history is not older than they are. */
+static int read_history(dw_engine *e, struct archived_history *h) {
+  struct engine_positions now;
+  engine_positions(e, &now);
+  *h = (struct archived_history){.epoch = now.applied.epoch};
+  const size_t cap = engine_epochs(e, NULL, 0);
+  struct epoch_record *epochs = calloc(cap + 1, sizeof *epochs);
+  if (!epochs) return dw_fail_nomem(cap * sizeof *epochs);
+  for (size_t i = least(cap, engine_epochs(e, epochs, cap)); i && h->epochs.count < EPOCH_HASHES_MAX; i--)
+    h->epochs.at[h->epochs.count++] = epoch_record_hash(&epochs[i - 1]);
+  free(epochs);
+  return DW_OK;
+}
+
+static int encode_object(dw_engine *e, const struct erasure *r, const struct archived_history *h,
+                         struct erasure_object *o) {
   const struct key_ring *ring = encryption_ring(e);
   const uint64_t key_id = key_ring_current(ring);
   uint8_t plain[ERASURE_RECORD_MAX_BYTES];
-  struct engine_positions now;
   struct cipher *cipher = NULL;
   struct erasure archived = *r;
   archived.kept_keys = 0; /* an older release would read it as the epoch */
-  const size_t n = erasure_encode(&archived, plain) + 8;
-  engine_positions(e, &now);
-  put_u64(plain + n - 8, now.applied.epoch);
+  size_t n = erasure_encode(&archived, plain) + 8;
+  put_u64(plain + n - 8, h->epoch);
+  for (size_t i = 0; i < h->epochs.count && n + 8 <= sizeof plain; i++, n += 8) put_u64(plain + n, h->epochs.at[i]);
   put_u64(o->bytes, key_id);
   o->n = 8 + n + (key_id ? GCM_NONCE_BYTES + GCM_TAG_BYTES : 8);
   if (!key_id) {
@@ -92,6 +105,7 @@ int archive_erasures_list(struct bucket *bucket, const struct hash128 *cluster, 
 static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, const struct erasure *r,
                   struct archived_keys *keys) {
   struct erasure_object object;
+  struct archived_history history;
   struct hash128 name = r->id;
   /* Objects never change, so each wider scope gets its own. */
   if (r->widened) put_u64(name.b, get_u64(name.b) ^ hash64(r->scope.bytes, r->scope.n));
@@ -101,7 +115,8 @@ static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *clu
   else
     name = r->id;
   if (rc != DW_NOT_FOUND) return rc;
-  rc = encode_object(e, r, &object);
+  rc = read_history(e, &history);
+  if (rc == DW_OK) rc = encode_object(e, r, &history, &object);
   if (rc == DW_OK) rc = archive_keys_update(bucket, cluster, encryption_ring(e), keys);
   return rc ? rc : put_object(bucket, record_name(cluster, &name), object.bytes, object.n);
 }
@@ -140,9 +155,9 @@ static int by_cursor(const void *a, const void *b) {
   return (cursor_of(a) > cursor_of(b)) - (cursor_of(a) < cursor_of(b));
 }
 
-static int export_record(dw_engine *e, const struct erasure *r, struct buf *out) {
+static int export_record(dw_engine *e, const struct erasure *r, const struct archived_history *h, struct buf *out) {
   struct erasure_object object;
-  int rc = encode_object(e, r, &object);
+  int rc = encode_object(e, r, h, &object);
   if (rc == DW_OK) rc = append_with_length(out, (struct slice){r->id.b, sizeof r->id.b});
   return rc ? rc : append_with_length(out, (struct slice){object.bytes, object.n});
 }
@@ -151,15 +166,17 @@ int archive_erasures_export(dw_engine *e, uint64_t cursor, struct buf *page) {
   struct erasure_set all = {0};
   struct buf records = {0}, ring = {0};
   struct encryption_progress encryption;
+  struct archived_history history;
   uint8_t next[PAGE_HEADER_BYTES];
   dw_lsn lsn = 0, purged_lsn = 0;
   size_t i = 0;
   int rc = erasures_changed(e, NULL, &lsn, &all);
+  if (rc == DW_OK) rc = read_history(e, &history);
   const size_t count = erasure_set_count(&all);
   if (count) qsort(all.bytes.data, count, sizeof(struct erasure), by_cursor);
   while (i < count && cursor_of(erasure_set_at(&all, i)) < cursor) i++;
   for (const size_t end = i + PAGE_ERASURES; rc == DW_OK && i < count && i < end; i++)
-    rc = export_record(e, erasure_set_at(&all, i), &records);
+    rc = export_record(e, erasure_set_at(&all, i), &history, &records);
   put_u64(next, i < count ? cursor_of(erasure_set_at(&all, i)) : 0);
   for (i = 0; i < count; i++) purged_lsn = greatest(purged_lsn, erasure_set_at(&all, i)->purged_lsn);
   put_u64(next + 8, purged_lsn);
@@ -212,15 +229,18 @@ int archive_erasures_import(struct bucket *bucket, const struct hash128 *cluster
 
 /* ---- loading --------------------------------------------------------------------------------------- */
 
-static int decode_content(const uint8_t *content, size_t n, struct erasure *r, uint64_t *epoch) {
+static int decode_content(const uint8_t *content, size_t n, struct erasure *r, struct archived_history *h) {
   uint8_t record[ERASURE_RECORD_MAX_BYTES];
   const int rc = erasure_decode(content, n, r);
   const size_t at = rc ? n : erasure_encode(r, record);
-  *epoch = n >= at + 8 ? get_u64(content + at) : 0;
+  *h = (struct archived_history){.epoch = n >= at + 8 ? get_u64(content + at) : 0};
+  for (size_t i = at + 8; i + 8 <= n && h->epochs.count < EPOCH_HASHES_MAX; i += 8)
+    h->epochs.at[h->epochs.count++] = get_u64(content + i);
   return rc;
 }
 
-static int decode_object(const struct buf *object, const struct key_ring *ring, struct erasure *r, uint64_t *epoch) {
+static int decode_object(const struct buf *object, const struct key_ring *ring, struct erasure *r,
+                         struct archived_history *h) {
   uint8_t plain[ERASURE_RECORD_MAX_BYTES];
   struct cipher *cipher = NULL;
   const uint64_t key_id = object->len >= 8 ? get_u64(object->data) : 0;
@@ -229,35 +249,34 @@ static int decode_object(const struct buf *object, const struct key_ring *ring, 
   const uint8_t *body = object->data + 8;
   const size_t n = object->len - overhead;
   if (!key_id)
-    return get_u64(body + n) == hash64(body, n) ? decode_content(body, n, r, epoch)
-                                                : dw_fail(DW_CORRUPT, "it is damaged");
+    return get_u64(body + n) == hash64(body, n) ? decode_content(body, n, r, h) : dw_fail(DW_CORRUPT, "it is damaged");
   int rc = key_ring_cipher(ring, key_id, KEY_PURPOSE, "", 0, CIPHER_GCM, &cipher);
   if (rc == DW_OK && !cipher_decrypt(cipher, object->data, 8, body, n, plain))
     rc = dw_fail(DW_CORRUPT, "it is damaged");
   cipher_free(cipher);
-  return rc ? rc : decode_content(plain, n, r, epoch);
+  return rc ? rc : decode_content(plain, n, r, h);
 }
 
 static int read_object(struct bucket *bucket, const char *name, const struct key_ring *ring, struct erasure *r,
-                       uint64_t *epoch) {
+                       struct archived_history *h) {
   struct buf object = {0};
   int rc = bucket_get(bucket, name, ERASURE_OBJECT_BYTES, &object);
   if (unreadable_explain(bucket, rc)) rc = DW_CORRUPT;
-  if (rc == DW_OK) rc = decode_object(&object, ring, r, epoch);
+  if (rc == DW_OK) rc = decode_object(&object, ring, r, h);
   buf_free(&object);
   return rc;
 }
 
 int archive_erasures_read(struct bucket *bucket, const struct erasure_name *name, const struct key_ring *ring,
-                          struct erasure *r, uint64_t *epoch) {
-  return read_object(bucket, record_name(&name->cluster, &name->id).text, ring, r, epoch);
+                          struct erasure *r, struct archived_history *h) {
+  return read_object(bucket, record_name(&name->cluster, &name->id).text, ring, r, h);
 }
 
 int archive_erasures_check(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *id,
                            const struct key_ring *ring) {
   struct erasure r;
-  uint64_t epoch;
-  const int rc = read_object(bucket, record_name(cluster, id).text, ring, &r, &epoch);
+  struct archived_history history;
+  const int rc = read_object(bucket, record_name(cluster, id).text, ring, &r, &history);
   return rc == DW_CORRUPT ? DW_NOT_FOUND : rc == DW_BAD_KEY || rc == DW_UNSUPPORTED ? DW_OK : rc;
 }
 
@@ -289,11 +308,11 @@ static int sort_erasure(const struct loading *l, const struct erasure *r, uint64
 static int load_object(void *arg, const struct bucket_entry *entry) {
   const struct loading *l = arg;
   struct erasure r = {0};
-  uint64_t epoch = 0;
+  struct archived_history history = {0};
   char line[1100];
   if (!bucket_name_valid(entry->name)) return DW_OK;
-  int rc = read_object(l->bucket, entry->name, l->ring, &r, &epoch);
-  if (rc == DW_OK) rc = sort_erasure(l, &r, epoch);
+  int rc = read_object(l->bucket, entry->name, l->ring, &r, &history);
+  if (rc == DW_OK) rc = sort_erasure(l, &r, history.epoch);
   if (rc == DW_OK) return buf_append(l->names, &(struct erasure_name){*l->cluster, r.id}, sizeof(struct erasure_name));
   if (rc != DW_CORRUPT && rc != DW_BAD_KEY && rc != DW_UNSUPPORTED) return rc;
   snprintf(line, sizeof line,

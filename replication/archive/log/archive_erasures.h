@@ -3,14 +3,21 @@
  *   CLUSTER/erasures/ID -> key_id:u64 content checksum:u64           if key_id is 0
  *                          key_id:u64 nonce encrypted_content tag    otherwise
  *
- * The content is the record, followed by an epoch whose history has it. Older releases omit and ignore the epoch.
- * They are outside the log, so that a restore to an earlier time finds them. They are never overwritten or pruned. */
+ * The content is the record, followed by a struct archived_history: epoch:u64 hash:u64*. Older releases omit and ignore
+ * all or part of that. The objects are outside the log, so that a restore to an earlier time finds them. They are never
+ * overwritten or pruned. */
 #ifndef DW_ARCHIVE_LOG_ARCHIVE_ERASURES_H
 #define DW_ARCHIVE_LOG_ARCHIVE_ERASURES_H
 
-#include "engine/erasure/record.h"
+#include "engine/erasure/lost.h"
 #include "engine/restore/restore_dir.h"
 #include "replication/archive/log/archive_keys.h"
+
+/* A history that has the erasure. */
+struct archived_history {
+  uint64_t epoch; /* that of the node which has stored the record; 0 if it is unknown */
+  struct epoch_hashes epochs;
+};
 
 /* What archive_erasures_update has done. Zero-initialize it. */
 struct archived_erasures {
@@ -45,7 +52,7 @@ int archive_erasures_check(struct bucket *, const struct hash128 *cluster, const
                            const struct key_ring *);
 /* Errors: those of the bucket, and DW_CORRUPT, DW_BAD_KEY or DW_UNSUPPORTED if the record cannot be decoded. */
 int archive_erasures_read(struct bucket *, const struct erasure_name *, const struct key_ring *, struct erasure *,
-                          uint64_t *epoch);
+                          struct archived_history *);
 /* Adds a struct erasure_name for each record of the cluster. Needs no key. */
 int archive_erasures_list(struct bucket *, const struct hash128 *cluster, struct buf *names);
 

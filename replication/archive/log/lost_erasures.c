@@ -49,7 +49,7 @@ static int add_unless_repeated(const struct erasure_set *own, const struct erasu
 static int check_record(dw_engine *e, struct bucket *bucket, const struct erasure_name *name,
                         const struct erasure_set *own, struct buf *lost) {
   struct erasure r;
-  const int rc = archive_erasures_read(bucket, name, encryption_ring(e), &r, &(uint64_t){0});
+  const int rc = archive_erasures_read(bucket, name, encryption_ring(e), &r, &(struct archived_history){0});
   if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED)
     return add_unless_repeated(own, &(struct erasure){.id = name->id}, lost);
   return rc || !hash128_eq(&r.id, &name->id) ? rc : add_unless_repeated(own, &r, lost);
@@ -119,10 +119,21 @@ static const struct epoch_record *find_fork(const struct history *h, const struc
   return NULL;
 }
 
+/* Returns the start after which all writes stay. If the record does not show where the histories diverge, and the
+ * clocks do not either, it is the earliest start that is possible, because a deleted write cannot be restored. */
+static const struct epoch_record *first_kept_start(const struct history *h, const struct archived_history *theirs,
+                                                   const struct epoch_record *start, bool by_time, dw_point erasure) {
+  const struct epoch_record *fork = first_unshared_epoch(h->epochs, h->count, &theirs->epochs);
+  if (fork) return fork;
+  while (!by_time && (fork = find_fork(h, start - 1, erasure))) start = fork;
+  return start;
+}
+
 /* A fork that seems older than the erasure may have had a slow clock, or its original may have gone on. An operator
  * decides that, by declaring a copy. The writes since the fork stay in either case. */
-static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r, uint64_t epoch,
-                                struct lost_at_start *lost) {
+static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r,
+                                const struct archived_history *theirs, struct lost_at_start *lost) {
+  const uint64_t epoch = theirs->epoch;
   const struct erasure_evidence seen =
       erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, erasure_age_ms(e, r->recorded_ms));
   const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
@@ -136,6 +147,7 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;
   }
+  start = first_kept_start(h, theirs, start, by_time != NULL, seen.reached);
   if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
   lost->any_own |= !r->remote;
   return erasure_set_add(&lost->set, r);
@@ -150,11 +162,11 @@ int lost_erasures_at_start(dw_engine *e, struct bucket *bucket, const struct has
   const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
   for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
     struct erasure r;
-    uint64_t epoch;
+    struct archived_history theirs;
     if (has(&h.own, &name[i].id)) continue;
-    rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &r, &epoch);
+    rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &r, &theirs);
     if (rc == DW_OK) {
-      rc = add_if_lost_at_start(e, &h, &r, epoch, lost);
+      rc = add_if_lost_at_start(e, &h, &r, &theirs, lost);
     } else if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED) {
       engine_log(e, DW_LOG_WARN, "cannot read an archived erasure that this node lacks, so its keys may be back: %s",
                  dw_error_keep().text);

@@ -6,7 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, await_complete, block_of, erase, erasures, pass_tolerance, pull, start_named, token
+from markers import Markers, await_complete, block_of, deliver, erase, erasures, pass_tolerance, pull, start_named, token
 from nodes import HOST, dabbawal, faked_clock, tool
 from processes import await_, eventually
 from scenes import add_user, play, says
@@ -189,6 +189,20 @@ def writes_of_a_copy_with_a_slow_clock_stay(node):
         assert node.call("MGET", "customer", "customer:2", "customer:3") == [None, "new", "prepared"]
 
 
+def only_the_writes_since_the_start_that_lost_the_erasure_stay(node):
+    """Three starts look like that of a copy, and the clock cannot tell them apart."""
+    archiving = ("--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms")
+    node.start(*archiving).set("first", 1)
+    dabbawal("declare-copy", node.stop().dir)
+    fill(copy_and_restart(node.start()))
+    erase(node, "--prefix", "customer")
+    await_complete(node)
+    go_back_to_the_copy(node).env = faked_clock(FAKETIME="-1h")
+    node.start("--name", "without-archive").set("customer:2", "new")
+    dabbawal("declare-copy", node.stop().dir)
+    assert node.start(*archiving).call("MGET", "customer", "customer:2") == [None, "new"]
+
+
 def a_follower_with_a_client_certificate_causes_only_a_warning(primary, reader):
     for words in (("init",), ("node", "primary", HOST), ("client", "reader")):
         dabbawal("certs", *words)
@@ -213,6 +227,7 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
     clone.start("--node-id", 1)
     stray.start("--node-id", 2, "--primary", clone.listen)
     clone.await_followers(1, counting=False)
+    fill(clone)
     erase(clone, "customer")
     await_complete(clone)
     dabbawal("declare-copy", primary.resp)  # begins an epoch after the erasure, as the stray's higher epoch would
@@ -222,6 +237,11 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
         await_("the refusal", lambda: "refused" in stray.log()[stray.log_start:])
         primary.set("other", "new")
         assert primary.call("GET", "customer") == SECRET
+    stray.stop().env = {}
+    primary.restart()
+    stray.start()
+    await_("the refusal", lambda: "refused" in stray.log()[stray.log_start:])
+    assert primary.ask("GET", "customer") == SECRET
 
 
 def erase_in_the_copy(source, puller):
@@ -268,6 +288,58 @@ def a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure(source, puller
         assert len(erasures(node)) == count, erasures(node)
 
 
+def erase_while_the_link_is_lost(source, puller, source_clock="+0", puller_clock="+0"):
+    """The puller reports the lost value or removes it, and a second erasure removes it in any case."""
+    puller.env = faked_clock(FAKETIME=puller_clock)
+    start_named(source, puller)
+    fill(copy_and_restart(source))
+    pull(puller, source)
+    source.set("customer:lost", SECRET)
+    deliver(source, puller)
+    dabbawal("link", "pause", puller.resp, source.name)
+    go_back_to_the_copy(source).env = faked_clock(FAKETIME=source_clock)
+    erase(source.start(), "--prefix", "customer")
+    dabbawal("link", "resume", puller.resp, source.name)
+    await_complete(puller)
+    assert erasures(puller)[0]["kept_keys"] or not puller.redis.keys("customer*"), erasures(puller)
+
+    source.stop().env = {}
+    fill(source.start())
+    deliver(source, puller)
+    erase(source, "--prefix", "customer")
+    await_complete(puller, 2)
+    assert not puller.redis.keys("customer*") and not any(one["kept_keys"] for one in erasures(puller)), erasures(puller)
+
+
+def a_lost_link_of_a_slow_source_reports_what_stays(source, puller):
+    erase_while_the_link_is_lost(source, puller, source_clock="-1h")
+
+
+def a_lost_link_of_a_fast_puller_reports_what_stays(source, puller):
+    erase_while_the_link_is_lost(source, puller, puller_clock="+1h")
+
+
+def an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since(source, puller):
+    archiving = ("--archive", f"file://{source.processes.dir}/archive", "--archive-interval", "50ms")
+    start_named(source.start(*archiving), puller)
+    for node in (source, puller):
+        dabbawal("merge", "set", node.resp, "customer:hash", "hash")
+    for key in ("customer:hash:changed", "customer:hash:unchanged"):
+        source.redis.hset(key, "old", SECRET)
+    fill(copy_and_restart(source))
+    erase(source, "--prefix", "customer")
+    await_complete(source)
+    go_back_to_the_copy(source).start("--name", "without-archive").redis.hset("customer:hash:changed", "new", 1)
+    pull(puller, source)
+    assert puller.call("GET", "customer") == SECRET
+    source.restart(*archiving)
+    for node in (source, puller):
+        await_complete(node)
+        assert node.redis.keys("customer*") == [b"customer:hash:changed"]
+        assert node.redis.hkeys("customer:hash:changed") == [b"new"]
+        assert not MARKERS.find(node.dir)
+
+
 def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
     archiving = ("--archive", f"file://{source.processes.dir}/archive", "--archive-interval", "50ms")
     start_named(source.start(*archiving), puller)
@@ -285,6 +357,8 @@ def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
 
 play(an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
      a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure, an_erasure_that_is_applied_again_spares_a_later_link,
+     a_lost_link_of_a_slow_source_reports_what_stays, a_lost_link_of_a_fast_puller_reports_what_stays,
+     an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since, only_the_writes_since_the_start_that_lost_the_erasure_stay,
      a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
      the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
      a_follower_has_the_erasure, a_start_with_a_slow_clock_finds_the_erasure,
