@@ -275,9 +275,9 @@ static int remove_all_versions(struct write_view *v, dw_batch *out, struct loade
 /* A start that has lost an erasure may have linked a key, so that its record is newer than its value. The pullers must
  * lose that value too. */
 static bool is_unchanged_since_start(struct cleanup *c, const struct merge_key *k) {
+  if (!c->later->start) return false;
   const uint8_t ns = database_ns(k->database);
   const enum later_part part = later_writes_find(c->later, ns, k->key);
-  if (!c->later->start) return false;
   return part == LATER_NOTHING ||
          (part == LATER_ELEMENTS && k->has_field && !later_writes_has_element(c->later, ns, k->key, k->field));
 }

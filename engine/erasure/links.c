@@ -16,9 +16,8 @@ static bool is_withheld(const struct erasure *r, const struct erasure_export *x)
 }
 
 /* A cluster that goes back to older data can lose a link. It then treats the link's keys as its own, although the
- * puller still has them. Returns true if the erasure may cover such keys. The puller must have been linked in the lost
- * history, and the erasure must be later than that history's start, because the hash lets it test a guess. Its position
- * or the time at which it met this cluster shows that. */
+ * puller still has them. Returns true if the erasure may cover such keys. A record lets its reader test guesses of the
+ * key, so the puller gets it only if the erasure came after their histories diverged, or after it met this cluster. */
 static bool covers_lost_link(const struct erasure *r, const struct merge_state *s, const struct erasure_export *x,
                              const struct merge_rows *puller_progress) {
   const struct merge_prefixes p = x->prefixes;

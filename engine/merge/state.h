@@ -157,9 +157,9 @@ int merge_begin(struct write_view *, struct merge **);
 /* These log the changed rows of the leader's state. */
 int merge_save_settings(struct merge *, struct write_view *, dw_batch *out);
 int merge_save_progress(struct merge *, dw_batch *out);
+int merge_save_absence(struct merge *, dw_batch *out, const struct merge_rows *);
 /* Makes merge_knew true for this time, if a wrong clock has stored a later one for a known cluster. */
 int merge_note_known(struct merge *, dw_batch *out, uint64_t cluster, uint64_t time_ms);
-int merge_save_absence(struct merge *, dw_batch *out, const struct merge_rows *);
 /* Gives all later writes at least this time, also after a restart or a failover. */
 int merge_advance_clock(struct merge *, struct write_view *, dw_batch *out, uint64_t to_ms);
 /* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */

@@ -37,17 +37,14 @@ static struct archive_name record_name(const struct hash128 *cluster, const stru
 }
 
 /* Call it after the records were read, so that the history is not older than they are. */
-static int read_history(dw_engine *e, struct archived_history *h) {
+static struct archived_history current_history(dw_engine *e) {
   struct engine_positions now;
+  struct epoch_record last[EPOCH_HASHES_MAX];
   engine_positions(e, &now);
-  *h = (struct archived_history){.epoch = now.applied.epoch};
-  const size_t cap = engine_epochs(e, NULL, 0);
-  struct epoch_record *epochs = calloc(cap + 1, sizeof *epochs);
-  if (!epochs) return dw_fail_nomem(cap * sizeof *epochs);
-  for (size_t i = least(cap, engine_epochs(e, epochs, cap)); i && h->epochs.count < EPOCH_HASHES_MAX; i--)
-    h->epochs.at[h->epochs.count++] = epoch_record_hash(&epochs[i - 1]);
-  free(epochs);
-  return DW_OK;
+  struct archived_history h = {.epoch = now.applied.epoch};
+  h.epochs.count = engine_last_epochs(e, last, EPOCH_HASHES_MAX);
+  for (size_t i = 0; i < h.epochs.count; i++) h.epochs.at[i] = epoch_record_hash(&last[i]);
+  return h;
 }
 
 static int encode_object(dw_engine *e, const struct erasure *r, const struct archived_history *h,
@@ -105,7 +102,6 @@ int archive_erasures_list(struct bucket *bucket, const struct hash128 *cluster, 
 static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, const struct erasure *r,
                   struct archived_keys *keys) {
   struct erasure_object object;
-  struct archived_history history;
   struct hash128 name = r->id;
   /* Objects never change, so each wider scope gets its own. */
   if (r->widened) put_u64(name.b, get_u64(name.b) ^ hash64(r->scope.bytes, r->scope.n));
@@ -115,8 +111,8 @@ static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *clu
   else
     name = r->id;
   if (rc != DW_NOT_FOUND) return rc;
-  rc = read_history(e, &history);
-  if (rc == DW_OK) rc = encode_object(e, r, &history, &object);
+  const struct archived_history history = current_history(e);
+  rc = encode_object(e, r, &history, &object);
   if (rc == DW_OK) rc = archive_keys_update(bucket, cluster, encryption_ring(e), keys);
   return rc ? rc : put_object(bucket, record_name(cluster, &name), object.bytes, object.n);
 }
@@ -166,12 +162,11 @@ int archive_erasures_export(dw_engine *e, uint64_t cursor, struct buf *page) {
   struct erasure_set all = {0};
   struct buf records = {0}, ring = {0};
   struct encryption_progress encryption;
-  struct archived_history history;
   uint8_t next[PAGE_HEADER_BYTES];
   dw_lsn lsn = 0, purged_lsn = 0;
   size_t i = 0;
   int rc = erasures_changed(e, NULL, &lsn, &all);
-  if (rc == DW_OK) rc = read_history(e, &history);
+  const struct archived_history history = current_history(e);
   const size_t count = erasure_set_count(&all);
   if (count) qsort(all.bytes.data, count, sizeof(struct erasure), by_cursor);
   while (i < count && cursor_of(erasure_set_at(&all, i)) < cursor) i++;

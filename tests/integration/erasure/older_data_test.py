@@ -16,6 +16,10 @@ SECRET = MARKERS["customer"]
 READS = (("GET", "customer"), ("MGET", "customer", "other"), ("SCAN", 0), ("KEYS", "*"), ("DUMP", "customer"), ("GETDEL", "customer"))
 
 
+def archive_flags(node):
+    return "--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms"
+
+
 def copy_and_restart(node):
     node.set("other", "stays")
     node.set("customer", SECRET)
@@ -156,7 +160,7 @@ def a_follower_has_the_erasure(old, new, accepted):
 
 
 def a_start_with_a_slow_clock_finds_the_erasure(old, follower):
-    archiving = ("--archive", f"file://{old.processes.dir}/archive", "--archive-interval", "50ms")
+    archiving = archive_flags(old)
     old.start("--node-id", 1, *archiving)
     follower.start("--node-id", 2, "--primary", old.listen)
     old.await_followers(1, counting=False)
@@ -172,7 +176,7 @@ def a_start_with_a_slow_clock_finds_the_erasure(old, follower):
 
 
 def writes_of_a_copy_with_a_slow_clock_stay(node):
-    archiving = ("--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms")
+    archiving = archive_flags(node)
     fill(copy_and_restart(node.start(*archiving)))
     erase(node, "--prefix", "customer")
     await_complete(node)
@@ -191,7 +195,7 @@ def writes_of_a_copy_with_a_slow_clock_stay(node):
 
 def only_the_writes_since_the_start_that_lost_the_erasure_stay(node):
     """Three starts look like that of a copy, and the clock cannot tell them apart."""
-    archiving = ("--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms")
+    archiving = archive_flags(node)
     node.start(*archiving).set("first", 1)
     dabbawal("declare-copy", node.stop().dir)
     fill(copy_and_restart(node.start()))
@@ -320,7 +324,7 @@ def a_lost_link_of_a_fast_puller_reports_what_stays(source, puller):
 
 
 def an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since(source, puller):
-    archiving = ("--archive", f"file://{source.processes.dir}/archive", "--archive-interval", "50ms")
+    archiving = archive_flags(source)
     start_named(source.start(*archiving), puller)
     for node in (source, puller):
         dabbawal("merge", "set", node.resp, "customer:hash", "hash")
@@ -341,7 +345,7 @@ def an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since(source,
 
 
 def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
-    archiving = ("--archive", f"file://{source.processes.dir}/archive", "--archive-interval", "50ms")
+    archiving = archive_flags(source)
     start_named(source.start(*archiving), puller)
     pull(puller, source)
     dabbawal("link", "remove", puller.resp, source.name)
