@@ -122,10 +122,10 @@ static const struct epoch_record *find_fork(const struct history *h, const struc
 /* Returns the start after which all writes stay. If the record does not show where the histories diverge, and the
  * clocks do not either, it is the earliest start that is possible, because a deleted write cannot be restored. */
 static const struct epoch_record *first_kept_start(const struct history *h, const struct archived_history *theirs,
-                                                   const struct epoch_record *start, bool by_time, dw_point erasure) {
+                                                   const struct epoch_record *start, struct erasure_evidence seen) {
   const struct epoch_record *fork = first_unshared_epoch(h->epochs, h->count, &theirs->epochs);
   if (fork) return fork;
-  while (!by_time && (fork = find_fork(h, start - 1, erasure))) start = fork;
+  while (start->wall_ns / 1000000u < seen.recorded_ms && (fork = find_fork(h, start - 1, seen.reached))) start = fork;
   return start;
 }
 
@@ -147,7 +147,7 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;
   }
-  start = first_kept_start(h, theirs, start, by_time != NULL, seen.reached);
+  start = first_kept_start(h, theirs, start, seen);
   if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
   lost->any_own |= !r->remote;
   return erasure_set_add(&lost->set, r);

@@ -7,6 +7,7 @@ import os
 import pathlib
 import random
 import re
+import shutil
 import string
 import sys
 import time
@@ -109,3 +110,19 @@ def pull(node, source):
 def pass_tolerance():
     """A cluster knows another one's time only to within the delay of a message."""
     time.sleep(1)
+
+
+def archive_flags(node):
+    return "--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms"
+
+
+def go_back_to_the_copy(node):
+    shutil.rmtree(node.stop().dir)
+    shutil.copytree("copy", node.dir)
+    return node
+
+
+def fill(node):
+    """Takes the log beyond the LSNs that a copy reaches."""
+    for i in range(30):
+        node.set("filler", i)

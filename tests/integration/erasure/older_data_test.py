@@ -6,7 +6,21 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, await_complete, block_of, deliver, erase, erasures, pass_tolerance, pull, start_named, token
+from markers import (
+    Markers,
+    archive_flags,
+    await_complete,
+    block_of,
+    deliver,
+    erase,
+    erasures,
+    fill,
+    go_back_to_the_copy,
+    pass_tolerance,
+    pull,
+    start_named,
+    token,
+)
 from nodes import HOST, dabbawal, faked_clock, tool
 from processes import await_, eventually
 from scenes import add_user, play, says
@@ -16,27 +30,11 @@ SECRET = MARKERS["customer"]
 READS = (("GET", "customer"), ("MGET", "customer", "other"), ("SCAN", 0), ("KEYS", "*"), ("DUMP", "customer"), ("GETDEL", "customer"))
 
 
-def archive_flags(node):
-    return "--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms"
-
-
 def copy_and_restart(node):
     node.set("other", "stays")
     node.set("customer", SECRET)
     shutil.copytree(node.stop().dir, "copy")
     return node.start()
-
-
-def go_back_to_the_copy(node):
-    shutil.rmtree(node.stop().dir)
-    shutil.copytree("copy", node.dir)
-    return node
-
-
-def fill(node):
-    """Takes the log beyond the LSNs that a copy reaches."""
-    for i in range(30):
-        node.set("filler", i)
 
 
 def await_refusal(node, remedy):

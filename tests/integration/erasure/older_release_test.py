@@ -1,10 +1,11 @@
-"""Tests erasures over links that release 9fddb84 has run.   usage: upgraded_links_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+"""Tests erasures with links and archives that release 9fddb84 has written.   usage: older_release_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: seconds=20
 
+import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import await_complete, erase, erasures, pass_tolerance, pull, start_named
+from markers import archive_flags, await_complete, erase, erasures, fill, go_back_to_the_copy, pass_tolerance, pull, start_named
 from nodes import dabbawal, faked_clock
 from old_release import build_release
 from processes import Processes, free_ports
@@ -61,9 +62,25 @@ def an_erasure_that_was_withheld_until_the_upgrade_spares_the_puller(source, oth
     assert puller.call("GET", "customer:own") == "old"
 
 
+def a_record_without_epoch_hashes_spares_the_writes_of_a_copy_with_a_slow_clock(node):
+    node.programs = older_programs
+    node.start(*archive_flags(node)).set("customer:1", "old")
+    shutil.copytree(node.stop().dir, "copy")
+    fill(node.start())
+    erase(node, "--prefix", "customer:")
+    await_complete(node)
+    go_back_to_the_copy(node).programs = None
+    node.env = faked_clock(FAKETIME="-1h")
+    dabbawal("declare-copy", node.dir)
+    node.start("--name", "without-archive").set("customer:2", "new")
+    dabbawal("declare-copy", node.stop().dir)
+    assert node.start(*archive_flags(node)).call("MGET", "customer:1", "customer:2") == [None, "new"]
+
+
 with Processes("release") as building:
     if older_programs := build_release(SOURCE, "9fddb84", building.dir):
         play(a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures,
-             an_erasure_that_was_withheld_until_the_upgrade_spares_the_puller)
+             an_erasure_that_was_withheld_until_the_upgrade_spares_the_puller,
+             a_record_without_epoch_hashes_spares_the_writes_of_a_copy_with_a_slow_clock)
     else:
-        skip("this copy has no history, so links of release 9fddb84 were not tried")
+        skip("this copy has no history, so release 9fddb84 was not tried")
