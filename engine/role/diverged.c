@@ -116,6 +116,11 @@ int diverged_open(struct env *env, const char *path, struct diverged_header *h, 
   f->env = env;
   int n = snprintf(f->path, sizeof f->path, "%s", path);
   int rc = n > 0 && (size_t)n < sizeof f->path ? read_header(f) : dw_fail(DW_INVALID, "path too long: %s", path);
+  if (rc == DW_CORRUPT) { /* see open_replacement */
+    env->ops->close(f->file);
+    f->file = NULL;
+    rc = read_header(f);
+  }
   if (rc) {
     diverged_close(f);
     return rc;
@@ -167,7 +172,25 @@ static int read_block(struct diverged_file *f, struct wal_block **out) {
   return rc;
 }
 
-int diverged_next(struct diverged_file *f, struct wal_block **out) {
+/* A running node may replace the file and fill the old one with zeros (diverged_rewrite.h). The new file has blocks with
+ * the same LSNs, so the reader can start on it. Returns false, and keeps the error message, if there is none. */
+static bool open_replacement(struct diverged_file *f) {
+  const struct dw_message why = dw_error_keep();
+  struct diverged_file *now = NULL;
+  struct diverged_header h;
+  const bool replaced = diverged_open(f->env, f->path, &h, &now) == DW_OK && h.wall_ns == f->h.wall_ns &&
+                        h.blocks == f->h.blocks && !hash128_eq(&h.end.chain, &f->h.end.chain);
+  if (replaced) {
+    struct env_file *old = f->file;
+    *f = *now;
+    now->file = old;
+  }
+  diverged_close(now);
+  (void)dw_fail_again(DW_CORRUPT, &why);
+  return replaced;
+}
+
+static int next_block(struct diverged_file *f, struct wal_block **out) {
   struct wal_block *b = NULL;
   if (f->off == f->end) return check_end(f);
   uint64_t off = f->off;
@@ -178,6 +201,21 @@ int diverged_next(struct diverged_file *f, struct wal_block **out) {
   f->commits += b->h.commit_count;
   *out = b;
   return DW_OK;
+}
+
+int diverged_next(struct diverged_file *f, struct wal_block **out) {
+  const uint64_t returned = f->blocks;
+  for (;;) {
+    struct wal_block *b = NULL;
+    const int rc = next_block(f, &b);
+    if (rc == DW_CORRUPT && open_replacement(f)) continue;
+    if (rc) return rc;
+    if (f->blocks > returned) {
+      *out = b;
+      return DW_OK;
+    }
+    wal_block_unref(b);
+  }
 }
 
 /* ---- the directory --------------------------------------------------------------------------- */

@@ -47,7 +47,8 @@ int diverged_header_decode(const uint8_t *, size_t n, struct diverged_header *);
 
 struct diverged_file;
 int diverged_open(struct env *, const char *path, struct diverged_header *, struct diverged_file **);
-/* The next block, verified; DW_NOT_FOUND: that was all, and everything is as rule 2 to 4 say. DW_CORRUPT. */
+/* The next block, verified; DW_NOT_FOUND: that was all, and everything is as rule 2 to 4 say. DW_CORRUPT.
+ * If a node rewrites the file meanwhile, the remaining blocks may come from the new file. */
 int diverged_next(struct diverged_file *, struct wal_block **);
 void diverged_close(struct diverged_file *); /* NULL is fine */
 

@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "dabbawal.h"
+#include "engine/core/engine.h"
 #include "engine/role/diverged.h"
+#include "engine/role/diverged_rewrite.h"
 #include "engine/lifecycle/identity.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_env.h"
@@ -250,6 +252,44 @@ START_TEST(a_second_time_writes_nothing_and_a_longer_log_replaces_it) {
 }
 END_TEST
 
+static int change_origin(void *arg, struct wal_block **block, bool *replaced) {
+  (void)arg;
+  (*block)->h.origin_id++;
+  *replaced = true;
+  return DW_OK;
+}
+
+START_TEST(a_reader_continues_in_a_file_that_is_rewritten) {
+  char node[340], from[340], to[400], path[500];
+  struct diverged_header h;
+  struct diverged_file *f;
+  struct wal_block *b;
+  dw_engine *e;
+  dw_options options;
+  dw_options_init(&options);
+  fill();
+  const struct diverged_saved saved = save(&bounds[5]);
+  snprintf(node, sizeof node, "%s/node", dir);
+  snprintf(from, sizeof from, "%s/diverged", dir);
+  snprintf(to, sizeof to, "%s/diverged", node);
+  snprintf(path, sizeof path, "%s/%s", to, saved.name);
+  ck_assert_int_eq(engine_open(node, &options, &(struct engine_config){.env = env, .threads = true}, &e), DW_OK);
+  ck_assert_int_eq(rename(from, to), 0);
+  ck_assert_int_eq(diverged_open(env, path, &h, &f), DW_OK);
+  for (dw_lsn next = 6; next <= 10;) {
+    bool changed;
+    ck_assert_int_eq(diverged_rewrite(e, saved.name, change_origin, NULL, &changed), DW_OK);
+    ck_assert_msg(diverged_next(f, &b) == DW_OK, "%s", dw_last_error());
+    ck_assert_uint_eq(b->h.first_lsn, next);
+    next += b->h.commit_count;
+    wal_block_unref(b);
+  }
+  ck_assert_int_eq(diverged_next(f, &b), DW_NOT_FOUND);
+  diverged_close(f);
+  ck_assert_int_eq(engine_close(e), DW_OK);
+}
+END_TEST
+
 START_TEST(a_file_of_another_content_under_that_name_stays) {
   char path[500];
   fill();
@@ -354,6 +394,7 @@ int main(void) {
   tcase_add_test(t, the_header_is_what_the_golden_file_says);
   tcase_add_test(t, every_flipped_bit_and_every_cut_is_noticed);
   tcase_add_test(t, a_second_time_writes_nothing_and_a_longer_log_replaces_it);
+  tcase_add_test(t, a_reader_continues_in_a_file_that_is_rewritten);
   tcase_add_test(t, a_file_of_another_content_under_that_name_stays);
   tcase_add_test(t, a_damaged_file_is_not_taken_for_what_it_was);
   tcase_add_test(t, nothing_is_kept_where_there_is_no_commit);
