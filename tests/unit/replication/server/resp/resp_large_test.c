@@ -5,7 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "engine/commit/batch.h"
@@ -21,7 +23,7 @@
 static struct cluster cluster;
 static struct resp_server *server;
 static int one, other;
-static atomic_bool held, hold_files, filing;
+static atomic_bool held, hold_files, filing, hold_batch;
 static atomic_int waiting, seen;
 
 /* In place of RocksDB's. */
@@ -49,6 +51,12 @@ void rocksdb_sstfilewriter_finish(void *writer, char **err) {
     AWAIT("the test", !atomic_load(&hold_files));
   }
   real(writer, err);
+}
+
+/* A worker that has built a large batch releases the command's pages with this call. */
+int madvise(void *start, size_t n, int advice) {
+  AWAIT("the test", advice != MADV_DONTNEED || !atomic_load(&hold_batch));
+  return (int)syscall(SYS_madvise, start, n, advice);
 }
 
 static void start(void) {
@@ -88,6 +96,7 @@ static void setup(void) {
 static void teardown(void) {
   atomic_store(&held, false);
   atomic_store(&hold_files, false);
+  atomic_store(&hold_batch, false);
   stop();
   cluster_free(&cluster);
 }
@@ -418,19 +427,16 @@ START_TEST(a_client_that_leaves_meanwhile_leaves_nothing) {
 END_TEST
 
 START_TEST(a_batch_that_waits_counts_as_its_clients) {
-  const size_t n = (size_t)1 << 20;
+  const size_t n = (size_t)4 << 20; /* it must contain a whole huge page, or the worker releases nothing */
   struct resp_metrics m = {0};
   char *value = calloc(1, n);
   ck_assert_ptr_nonnull(value);
-  atomic_store(&held, true);
-  talk_send(one, "DEL big\r\n");
-  AWAIT("the look", atomic_load(&waiting) == 1);
-  talk_send(other, "*3\r\n$3\r\nSET\r\n$3\r\nbig\r\n$1048576\r\n");
+  atomic_store(&hold_batch, true);
+  talk_send(other, "*3\r\n$3\r\nSET\r\n$3\r\nbig\r\n$4194304\r\n");
   talk_send_n(other, value, n);
   talk_send(other, "\r\n");
   AWAIT("command and batch", (resp_server_metrics(server, &m), m.memory > 2 * n));
-  atomic_store(&held, false);
-  talk_expect(one, ":1\r\n");
+  atomic_store(&hold_batch, false);
   talk_expect(other, "+OK\r\n");
   AWAIT("their end", (resp_server_metrics(server, &m), m.memory == 0));
   free(value);
