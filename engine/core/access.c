@@ -73,6 +73,15 @@ uint64_t engine_epoch_hash_upto(dw_engine *e, uint64_t epoch) {
   return hash;
 }
 
+dw_lsn engine_epoch_end(dw_engine *e, uint64_t hash) {
+  engine_lock(e);
+  size_t n = e->epochs.count;
+  while (n && epoch_record_hash(&e->epochs.records[n - 1]) != hash) n--;
+  const dw_lsn end = !n ? 0 : n < e->epochs.count ? e->epochs.records[n].start.lsn : UINT64_MAX;
+  engine_unlock(e);
+  return end;
+}
+
 const char *engine_weakness(dw_engine *e) {
   if (live_commit_defaults(&e->tuned).mode == DW_ASYNC) return "is in async mode";
   engine_lock(e);

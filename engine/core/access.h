@@ -42,6 +42,8 @@ WITHOUT_MU struct store_health engine_store_health(dw_engine *); /* from the las
 /* Returns epoch_record_hash of the newest epoch that is not after `epoch`, or else of the oldest one. An `epoch` of 0
  * selects the newest. Returns 0 if there is none. */
 WITHOUT_MU uint64_t engine_epoch_hash_upto(dw_engine *, uint64_t epoch);
+/* Returns the last LSN of the epoch with this hash, UINT64_MAX if it is the newest, or 0 if the history lacks it. */
+WITHOUT_MU dw_lsn engine_epoch_end(dw_engine *, uint64_t hash);
 /* Says why a primary's sync writes have fewer copies than usual, as in "the cluster ...", or returns NULL. */
 WITHOUT_MU const char *engine_weakness(dw_engine *);
 

@@ -200,7 +200,9 @@ static bool has_overwritten_write(const struct merge *m) {
 /* For the pass in which this cluster applies the erasure. A record does not tell SET from EXPIRE or APPEND, so any
  * string that the cluster has written until now may hold erased data. A value that has lost a conflict counts too,
  * because the conflict log has it. So does a field or a member, which may only seem newer because of a wrong clock.
- * Another cluster's older value counts as well, because that cluster may have lost it and cannot count it then. */
+ * Another cluster's older value counts as well, because that cluster may have lost it and cannot count it then. If the
+ * sender is known to have lost commits, every value and increment counts: its clock may have gone back with its data.
+ */
 static bool may_hold_erased_data(const struct removal *x, const struct erasure *r) {
   const struct loaded *l = &x->loaded;
   const struct merge_record *record = &l->m->record;
@@ -208,11 +210,12 @@ static bool may_hold_erased_data(const struct removal *x, const struct erasure *
   bool has_value = false;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++) {
     if (e->kind != MERGE_VALUE && e->kind != MERGE_FOLDED) continue;
-    if (e->origin.cluster == own || hybrid_time_ms(e->time) < r->requested_ms) return true;
+    if (e->origin.cluster == own || r->source_lost_commits || hybrid_time_ms(e->time) < r->requested_ms) return true;
     has_value = true;
   }
   for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++)
-    if (s->origin.cluster == own && s->account != MERGE_ACCOUNT_REQUESTS && sum_counts(s) && l->shown.exists)
+    if ((s->origin.cluster == own || r->source_lost_commits) && s->account != MERGE_ACCOUNT_REQUESTS && sum_counts(s) &&
+        l->shown.exists)
       return true;
   return has_value && x->overwritten && !l->key.has_field && l->rule.kind != MERGE_COUNTER;
 }

@@ -17,15 +17,16 @@ static bool is_withheld(const struct erasure *r, const struct erasure_export *x)
 
 /* A cluster that goes back to older data can lose a link. It then treats the link's keys as its own, although the
  * puller still has them. Returns true if the erasure may cover such keys. A record lets its reader test guesses of the
- * key, so the puller gets it only if the erasure came after their histories diverged, or after it met this cluster. */
+ * key, so the puller gets it only if the erasure may be newer than their common history, or than their first meeting.
+ */
 static bool covers_lost_link(const struct erasure *r, const struct merge_state *s, const struct erasure_export *x,
                              const struct merge_rows *puller_progress) {
   const struct merge_prefixes p = x->prefixes;
-  const bool follows_fork = x->first_lost_lsn && r->recorded_lsn >= x->first_lost_lsn;
-  if (!follows_fork && !merge_knew(puller_progress, s->cluster, r->requested_ms)) return false;
+  const bool had_met = merge_knew(puller_progress, s->cluster, r->requested_ms);
   for (size_t i = 0; i < p.count; i++) {
     const struct merge_row *linked = merge_rows_match(&s->settings, ROW_LINKED, slice_of_bytes(p.at[i]));
-    if (linked && r->recorded_lsn < linked->holder && erasure_may_match(r, p.at[i])) return true;
+    if (!linked || r->recorded_lsn >= linked->holder || !erasure_may_match(r, p.at[i])) continue;
+    if (had_met || (x->has_lost_commits && r->recorded_lsn >= linked->origin.id)) return true;
   }
   return false;
 }
@@ -132,6 +133,7 @@ static int open_copy(const struct import *im, const struct hash128 *id, struct c
                           .linked = true,
                           .requested_ms = theirs->requested_ms,
                           .remote = true,
+                          .source_lost_commits = im->arrival->source_lost_commits,
                           .scoped = true,
                           .links_checked = true};
     memcpy(r->secret, theirs->secret, sizeof r->secret);
@@ -208,12 +210,6 @@ static void check_clock(const struct import *im) {
              id, (unsigned long long)((their_ms - now_ms) / 1000u));
 }
 
-/* The source cannot delete the values that it has lost, so only their times can. If its request seems older than the
- * last of its lost commits, a clock is wrong, and some of those values may stay. */
-static bool may_miss_lost_values(const struct import *im) {
-  return im->ours.unknown && !im->theirs.remote && im->theirs.requested_ms < im->arrival->lost_until_ms;
-}
-
 int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   struct import im = {.arrival = a};
   struct merge *m;
@@ -221,7 +217,6 @@ int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   if (rc || (rc = merge_begin(a->view, &m))) return rc;
   im.own = m->state.cluster;
   rc = open_copy(&im, &im.theirs.id, &im.ours);
-  if (may_miss_lost_values(&im)) im.ours.record.kept_keys = greatest(im.ours.record.kept_keys, (uint64_t)1);
   im.spares = precedes_any_link(&im, &m->state);
   /* What this cluster writes from now on must be newer than the request, whatever its own clock says. */
   if (rc == DW_OK && im.ours.unknown) rc = merge_advance_clock(m, a->view, a->out, im.theirs.requested_ms + 1);

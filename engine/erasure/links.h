@@ -12,7 +12,7 @@ struct erasure_export {
   struct merge_prefixes prefixes;
   bool older_release;    /* it may delete its own values for an erasure that is older than its link */
   dw_lsn start_lsn;      /* where its link was when it connected */
-  dw_lsn first_lost_lsn; /* of the commits that it has pulled and this cluster has lost; 0 if none are known */
+  bool has_lost_commits; /* it has pulled commits that this cluster has lost */
   dw_lsn sent_lsn;       /* 0 at first */
 };
 /* Calls `send` with the record of each linked erasure that has changed since the last call. */
@@ -57,9 +57,9 @@ struct erasure_arrival {
   const struct erasure_suspects *suspects;
   struct merge_prefixes prefixes;
   struct link_age age;
-  uint64_t source;        /* its cluster */
-  dw_lsn source_lsn;      /* as for link_age_update */
-  uint64_t lost_until_ms; /* when the link last pulled from a history that the source has lost; 0 if there is none */
+  uint64_t source;          /* its cluster */
+  dw_lsn source_lsn;        /* as for link_age_update */
+  bool source_lost_commits; /* this cluster has pulled commits that the source has lost */
   bool in_snapshot;
   struct write_view *view;
   dw_batch *out;

@@ -101,12 +101,13 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   const struct epoch_record *fork = first_unshared_epoch(epochs, count, follower);
   if (start && fork && fork < start) start = fork; /* a restart after the histories had diverged has lost nothing */
   if (!start || start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
-  if (!is_confirmed(start, seen) || withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
-  if (!trusted) {
+  if (withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
+  if (!trusted || !is_confirmed(start, seen)) {
     engine_log(e, DW_LOG_WARN,
-               "node %" PRIu64 " reports an erasure that this primary has lost, but it has only a client certificate, "
-               "so this primary keeps serving. Check 'dabbawal erasure list' there, and erase the keys again",
-               node_id);
+               "node %" PRIu64 " reports an erasure that this primary lacks, but it %s, so this primary keeps serving. "
+               "If this primary was started from older data, check 'dabbawal erasure list' there, and erase the keys "
+               "again",
+               node_id, trusted ? "may belong to a copy of this cluster" : "has only a client certificate");
     return;
   }
   snprintf(why, sizeof why,

@@ -37,7 +37,7 @@ const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, si
 /* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. */
 uint64_t erasures_evidence_ms(dw_engine *);
 /* For a primary whose history differs from a follower's. Withholds the data (engine/role/withhold.h) if that shows
- * that a start of this node has lost an erasure. It only logs the claim of a follower that is not trusted. Blocks. */
+ * that a start of this node has lost an erasure. It only logs a claim that is in doubt or not trusted. Blocks. */
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
                              bool trusted, struct erasure_evidence, const struct epoch_hashes *follower);
 

@@ -14,6 +14,7 @@
 #define FLAG_EXTENDED 16u /* earlier_peers and the scope follow the peers, where older releases ignore them */
 #define FLAG_LINKS_CHECKED 32u
 #define FLAG_KEPT_KEYS 64u /* their number ends the record, where older releases ignore it */
+#define FLAG_SOURCE_LOST_COMMITS 128u
 #define EXTENSION_BYTES 10u
 #define PEER_BYTES 9u
 #define HASHED_PIECE 64u /* the most that cipher_derive takes */
@@ -24,7 +25,8 @@ size_t erasure_encode(const struct erasure *r, uint8_t out[ERASURE_RECORD_MAX_BY
                                      r->recorded_lsn, r->cleaned_lsn, r->purged_lsn,  r->changed_lsn};
   out[0] = VERSION;
   out[1] = (uint8_t)((r->linked ? FLAG_LINKED : 0) | (r->remote ? FLAG_REMOTE : 0) | (r->scoped ? FLAG_SCOPED : 0) |
-                     (r->widened ? FLAG_WIDENED : 0) | (r->links_checked ? FLAG_LINKS_CHECKED : 0));
+                     (r->widened ? FLAG_WIDENED : 0) | (r->links_checked ? FLAG_LINKS_CHECKED : 0) |
+                     (r->source_lost_commits ? FLAG_SOURCE_LOST_COMMITS : 0));
   out[2] = (uint8_t)r->stage;
   out[3] = (uint8_t)r->peer_count;
   put_u32(out + 4, r->prefix_len);
@@ -87,6 +89,7 @@ int erasure_decode(const void *bytes, size_t n, struct erasure *r) {
   }
   r->widened = in[1] & FLAG_WIDENED;
   r->links_checked = in[1] & FLAG_LINKS_CHECKED;
+  r->source_lost_commits = in[1] & FLAG_SOURCE_LOST_COMMITS;
   size_t at = PEERS_AT + (size_t)in[3] * PEER_BYTES;
   if (in[1] & FLAG_EXTENDED) {
     r->scoped = in[1] & FLAG_SCOPED;

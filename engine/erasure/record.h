@@ -32,7 +32,8 @@ struct erasure {
   uint64_t kept_keys;
 
   /* These describe the cluster that stores the record. */
-  bool remote; /* it was requested in another cluster */
+  bool remote;              /* it was requested in another cluster */
+  bool source_lost_commits; /* this cluster had commits that the record's sender had lost */
   enum erasure_stage stage;
   uint64_t keys, recorded_ms, purged_ms;
   dw_lsn recorded_lsn, cleaned_lsn, purged_lsn, changed_lsn;

@@ -202,9 +202,27 @@ int merge_filter_needs_snapshot(const struct merge_filter *f, dw_bytes skipped, 
   return rc;
 }
 
+static bool lacks(const struct merge_state *s, const struct merge_row *r) {
+  return r->number > merge_rows_seen(&s->progress, s->cluster, row_prefix(r), r->origin);
+}
+
+/* The progress alone is not enough, because a puller's row can reach beyond the last write of an origin. The epochs are
+ * not enough either, because a link in the other direction brings lost writes back. */
+int merge_filter_has_lost_writes(dw_engine *e, const struct merge_filter *f, bool *found) {
+  struct merge_state s = {0};
+  const int rc = merge_state_read_applied(e, &s);
+  *found = false;
+  EACH_ROW(r, &f->rows, ROW_SEEN) {
+    if (r->origin.cluster != s.cluster || (r->holder != f->origin.cluster && r->holder != EVERY_CLUSTER)) continue;
+    *found = *found || (lacks(&s, r) && r->number > engine_epoch_end(e, r->origin.id));
+  }
+  merge_state_free(&s);
+  return rc;
+}
+
 /* ---- merging --------------------------------------------------------------------------------------- */
 
-int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_lsn relinked_lsn) {
+int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_lsn first_lost_lsn) {
   struct merge *m;
   int rc = merge_begin(v, &m);
   struct merge_rows *settings = &m->state.settings;
@@ -212,7 +230,8 @@ int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefix
   for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
     if (merge_rows_match(settings, ROW_LINKED, slice_of_bytes(p.at[i]))) continue;
     struct merge_row linked = merge_row_of(ROW_LINKED, slice_of_bytes(p.at[i]));
-    linked.holder = relinked_lsn;
+    linked.holder = first_lost_lsn ? write_view_lsn(v) : 0;
+    linked.origin.id = first_lost_lsn;
     m->trigger->loaded = false;
     rc = merge_rows_add(settings, &linked);
   }
@@ -353,10 +372,6 @@ int merge_incoming_names(struct write_view *v, dw_batch *out, const struct merge
   if (rc == DW_OK) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
   if (changed) m->trigger->loaded = false;
   return rc || !changed ? rc : merge_save_progress(m, out);
-}
-
-static bool lacks(const struct merge_state *s, const struct merge_row *r) {
-  return r->number > merge_rows_seen(&s->progress, s->cluster, row_prefix(r), r->origin);
 }
 
 /* Returns true if the sender has dropped writes that `seen` includes and that this cluster lacks. *row describes them.

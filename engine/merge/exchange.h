@@ -70,6 +70,8 @@ void merge_filter_destroy(struct merge_filter *);                               
 bool merge_filter_needs(struct merge_filter *, struct slice key, dw_bytes record); /* `key` is the user's key */
 /* Sets *needed if the puller lacks any of the deletes in a summary's `skipped`. */
 int merge_filter_needs_snapshot(const struct merge_filter *, dw_bytes skipped, bool *needed);
+/* Sets *found if the puller has writes that this cluster made and has lost. Reads the store. */
+int merge_filter_has_lost_writes(dw_engine *, const struct merge_filter *, bool *found);
 
 /* ---- for decide functions -------------------------------------------------------------------------- */
 
@@ -87,9 +89,9 @@ int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *ou
 
 /* Returns the shared time of the write. Use it for every time that is compared with one of another cluster. */
 uint64_t merge_write_ms(struct write_view *);
-/* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. `relinked_lsn` is the
- * commit's LSN if the prefixes were linked in a history that this cluster has lost, and otherwise 0. */
-int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes, dw_lsn relinked_lsn);
+/* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. `first_lost_lsn` is 0,
+ * unless the prefixes were linked in a history that this cluster has lost. It is then the first LSN that may differ. */
+int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes, dw_lsn first_lost_lsn);
 /* Returns DW_CONFLICT if this cluster has forgotten the source of a link. Call it first in each write of the link. */
 int merge_check_source(struct write_view *, struct merge_origin_bytes);
 /* Sees the merge's `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It

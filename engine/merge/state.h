@@ -13,8 +13,8 @@
 
 #include <pthread.h>
 
-/* The settings and the progress are both lists of rows. The `holder` of a ROW_LINKED is the `relinked_lsn` of
- * merge_link_prefixes. */
+/* The settings and the progress are both lists of rows. If a ROW_LINKED replaces one of a lost history, its `holder`
+ * is the LSN that added it, and its `origin.id` is the `first_lost_lsn` of merge_link_prefixes. */
 enum merge_row_kind {
   ROW_NAME = 'n',      /* a cluster's `name`; see merge_knew. `number` is 1 for this cluster, or a summary's sender */
   ROW_RULE = 'r',      /* `prefix` has `rule`; `name` is its cluster, `number` its version, `holder` its moves */

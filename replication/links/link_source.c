@@ -41,6 +41,7 @@ struct link_source {
   struct link_message hello; /* of the puller */
   struct link_prefixes prefixes;
   struct link_known known;
+  dw_lsn first_lost_lsn; /* as for merge_link_prefixes, in case that the prefixes are not linked */
 
   dw_snapshot *snapshot; /* while ranges are compared */
   struct buf request_bytes;
@@ -135,7 +136,7 @@ static int check_puller(struct link_source *s) {
 }
 
 struct enable_write {
-  bool again; /* the puller has already pulled from this cluster */
+  dw_lsn first_lost_lsn; /* as for merge_link_prefixes */
   size_t n;
   uint8_t prefixes[LINK_PREFIXES_BYTES];
 };
@@ -144,7 +145,7 @@ static int decide_enable(void *arg, struct write_view *v, dw_batch *out) {
   const struct enable_write *w = arg;
   struct link_prefixes prefixes;
   (void)link_prefixes_decode((dw_bytes){w->prefixes, w->n}, &prefixes);
-  return merge_link_prefixes(v, out, link_merge_prefixes(&prefixes), w->again ? write_view_lsn(v) : 0);
+  return merge_link_prefixes(v, out, link_merge_prefixes(&prefixes), w->first_lost_lsn);
 }
 
 static void enable_done(void *arg, int rc, dw_lsn lsn) {
@@ -168,7 +169,7 @@ static int start_keeping_records(struct link_source *s) {
     return rc == DW_INVALID ? permanent(s, rc) : rc;
   struct enable_write *w = malloc(sizeof *w);
   if (!w) return dw_fail_nomem(sizeof *w);
-  w->again = s->hello.position.lsn != 0;
+  w->first_lost_lsn = s->first_lost_lsn;
   w->n = s->hello.prefixes.size;
   memcpy(w->prefixes, s->hello.prefixes.data, w->n);
   rc = features_check(s->e, BLOCK_FEATURE_MULTI_PRIMARY);
@@ -314,6 +315,17 @@ static int write_history(struct link_source *s, struct buf *out) {
   return rc;
 }
 
+/* The puller's position shows a loss only until the link has continued. Its progress also shows it later, and after the
+ * link was removed and added again, but does not show where the histories diverged. */
+static int find_lost_commits(struct link_source *s) {
+  dw_dropped dropped = {.first = 1};
+  bool *found = &s->export.has_lost_commits;
+  *found = log_position_check(s->e, &s->hello.position, &dropped, NULL) == DW_DIVERGED;
+  const int rc = *found ? DW_OK : merge_filter_has_lost_writes(s->e, s->known.at_start, found);
+  s->first_lost_lsn = *found || s->hello.position.lsn ? dropped.first : 0;
+  return rc;
+}
+
 static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *m) {
   struct engine_identity self;
   dw_position now;
@@ -324,15 +336,13 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
                                          "link and add one to another cluster"));
   log_reader_register(s->e, &s->log.watch, s->hello.position.lsn);
   s->admitted = true;
-  dw_dropped lost;
-  const bool has_lost = log_position_check(s->e, &s->hello.position, &lost, NULL) == DW_DIVERGED;
-  if (has_lost && lost.exact) s->export.first_lost_lsn = lost.first;
-  int rc = erasure_filter_create(s->e, &s->erasure_filter);
+  int rc = find_lost_commits(s);
+  if (rc == DW_OK) rc = erasure_filter_create(s->e, &s->erasure_filter);
   if (rc == DW_OK) rc = read_summary(s, now_ns, &s->snapshot, &now);
   if (rc == DW_OK) rc = write_history(s, &s->entries);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
   *m = (struct link_message){.type = LINK_WELCOME,
-                             .flags = has_lost ? LINK_LOST_COMMITS : 0,
+                             .flags = s->export.has_lost_commits ? LINK_LOST_COMMITS : 0,
                              .cluster = self.cluster_id,
                              .name = {s->summary.name, strlen(s->summary.name)},
                              .origin = link_bytes_of(&s->summary.origin),

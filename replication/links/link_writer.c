@@ -39,7 +39,7 @@ struct link_writer {
   struct link_prefixes prefixes;
   uint64_t epoch;
   dw_lsn source_lsn, reached_lsn; /* as for link_age_update */
-  uint64_t lost_until_ms;         /* as in struct erasure_arrival */
+  bool source_lost_commits;       /* as in struct erasure_arrival */
   struct erasure_link *erasures;
 
   /* The sequence number of the last write that was not refused. Only decide uses it. The stored number alone could be
@@ -100,7 +100,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
     return rc;
   }
   w->source_lsn = o->source_lsn;
-  w->lost_until_ms = o->source_lost_commits ? o->place.stored_ms : 0;
+  w->source_lost_commits = o->source_lost_commits;
   w->reached_lsn = o->place.position.lsn;
   w->place.origin = o->origin;
   w->accepted = o->place.sequence;
@@ -131,7 +131,7 @@ static int merge_batch(const struct link_writer *w, const struct write *write, s
                                     .age = age,
                                     .source = get_u64(write->place.origin.cluster),
                                     .source_lsn = w->source_lsn,
-                                    .lost_until_ms = w->lost_until_ms,
+                                    .source_lost_commits = w->source_lost_commits,
                                     .in_snapshot = !b->has_position || b->ends_snapshot,
                                     .view = v,
                                     .out = out};

@@ -116,6 +116,14 @@ def archive_flags(node):
     return "--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms"
 
 
+def copy_and_restart(node):
+    """The copy has the keys `other` and `customer`."""
+    node.set("other", "stays")
+    node.set("customer", Markers()["customer"])
+    shutil.copytree(node.stop().dir, "copy")
+    return node.start()
+
+
 def go_back_to_the_copy(node):
     shutil.rmtree(node.stop().dir)
     shutil.copytree("copy", node.dir)

@@ -11,12 +11,11 @@ from markers import (
     archive_flags,
     await_complete,
     block_of,
-    deliver,
+    copy_and_restart,
     erase,
     erasures,
     fill,
     go_back_to_the_copy,
-    pass_tolerance,
     pull,
     start_named,
     token,
@@ -28,13 +27,6 @@ from scenes import add_user, play, says
 MARKERS = Markers()
 SECRET = MARKERS["customer"]
 READS = (("GET", "customer"), ("MGET", "customer", "other"), ("SCAN", 0), ("KEYS", "*"), ("DUMP", "customer"), ("GETDEL", "customer"))
-
-
-def copy_and_restart(node):
-    node.set("other", "stays")
-    node.set("customer", SECRET)
-    shutil.copytree(node.stop().dir, "copy")
-    return node.start()
 
 
 def await_refusal(node, remedy):
@@ -246,79 +238,24 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
     assert primary.ask("GET", "customer") == SECRET
 
 
-def erase_in_the_copy(source, puller):
-    """The source goes back to before the link, and erases while the link is paused."""
-    fill(source)
-    pull(puller, source)
-    dabbawal("link", "pause", puller.resp, source.name)
-    puller.set("customer:own", SECRET)
-    erase(go_back_to_the_copy(source).start(), "--prefix", "customer")
-    await_complete(source)
-    dabbawal("link", "resume", puller.resp, source.name)
-    await_complete(puller)
-    assert puller.call("MGET", "customer", "customer:own", "other") == [None, None, "stays"]
-
-
-def an_erasure_with_a_reused_lsn_covers_the_link(source, puller):
-    start_named(source, puller)
-    pull(puller, source)
-    dabbawal("link", "remove", puller.resp, source.name)
-    erase_in_the_copy(copy_and_restart(source), puller)
-
-
-def an_erasure_reaches_a_puller_that_the_source_had_lost(source, puller):
-    start_named(source, puller)
-    erase_in_the_copy(copy_and_restart(source), puller)
-
-
-def a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure(source, puller, newcomer):
-    start_named(source, puller, newcomer)
-    erase(source, "before the link")
-    await_complete(source)
-    pass_tolerance()
-    pull(puller, copy_and_restart(source))
-    dabbawal("link", "pause", puller.resp, source.name)
-    erase(go_back_to_the_copy(source).start(), "customer")
-    await_complete(source, 2)
-    pass_tolerance()
-    dabbawal("link", "resume", puller.resp, source.name)
-    await_("the erasure", lambda: erasures(puller) and puller.call("GET", "customer") is None)
-    pull(newcomer, source)
-    last = erase(source, "linked")
-    for node, count in ((puller, 2), (newcomer, 1)):
-        await_("the last erasure", lambda node=node: last in [one["id"] for one in erasures(node)])
-        assert len(erasures(node)) == count, erasures(node)
-
-
-def erase_while_the_link_is_lost(source, puller, source_clock="+0", puller_clock="+0"):
-    """The puller reports the lost value or removes it, and a second erasure removes it in any case."""
-    puller.env = faked_clock(FAKETIME=puller_clock)
-    start_named(source, puller)
-    fill(copy_and_restart(source))
-    pull(puller, source)
-    source.set("customer:lost", SECRET)
-    deliver(source, puller)
-    dabbawal("link", "pause", puller.resp, source.name)
-    go_back_to_the_copy(source).env = faked_clock(FAKETIME=source_clock)
-    erase(source.start(), "--prefix", "customer")
-    dabbawal("link", "resume", puller.resp, source.name)
-    await_complete(puller)
-    assert erasures(puller)[0]["kept_keys"] or not puller.redis.keys("customer*"), erasures(puller)
-
-    source.stop().env = {}
-    fill(source.start())
-    deliver(source, puller)
-    erase(source, "--prefix", "customer")
-    await_complete(puller, 2)
-    assert not puller.redis.keys("customer*") and not any(one["kept_keys"] for one in erasures(puller)), erasures(puller)
-
-
-def a_lost_link_of_a_slow_source_reports_what_stays(source, puller):
-    erase_while_the_link_is_lost(source, puller, source_clock="-1h")
-
-
-def a_lost_link_of_a_fast_puller_reports_what_stays(source, puller):
-    erase_while_the_link_is_lost(source, puller, puller_clock="+1h")
+def a_rollback_that_looks_like_a_copy_of_the_cluster_causes_a_warning(primary, follower):
+    primary.start("--node-id", 1)
+    follower.start("--node-id", 2, "--primary", primary.listen)
+    primary.await_followers(1, counting=False)
+    copy_and_restart(primary).await_followers(1, counting=False)
+    erase(primary, "customer")
+    await_complete(primary)
+    follower.stop()
+    for path in pathlib.Path(primary.stop().dir).iterdir():
+        if path.is_dir():
+            shutil.rmtree(path)
+    shutil.copytree("copy", primary.dir, dirs_exist_ok=True)  # in place, so that the node does not see a copy
+    primary.env = faked_clock(FAKETIME="-1h")
+    primary.start().set("other", "new")
+    primary.stop().env = {}
+    primary.start()
+    follower.start()
+    primary.await_log("node 2 reports an erasure", "may belong to a copy")
 
 
 def an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since(source, puller):
@@ -357,9 +294,7 @@ def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
     assert puller.call("MGET", "customer", "customer:own") == [None, "unrelated"]
 
 
-play(an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
-     a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure, an_erasure_that_is_applied_again_spares_a_later_link,
-     a_lost_link_of_a_slow_source_reports_what_stays, a_lost_link_of_a_fast_puller_reports_what_stays,
+play(an_erasure_that_is_applied_again_spares_a_later_link, a_rollback_that_looks_like_a_copy_of_the_cluster_causes_a_warning,
      an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since, only_the_writes_since_the_start_that_lost_the_erasure_stay,
      a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
      the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
