@@ -290,9 +290,15 @@ static int add_link(const dw_link *l, struct write_view *v, dw_batch *out) {
   return rc ? rc : link_place_put(out, l->name, &(struct link_place){.generation = write_view_lsn(v)});
 }
 
-static int remove_link(const char *name, struct write_view *v, dw_batch *out) {
-  const struct key setting = key_of(SETTING_KEY, name), place = key_of(PLACE_KEY, name);
+/* The progress can lag behind the link's position. It must show all of the source's writes that stay here. */
+static int remove_link(const dw_link *l, const struct link_place *last, struct write_view *v, dw_batch *out) {
+  const struct key setting = key_of(SETTING_KEY, l->name), place = key_of(PLACE_KEY, l->name);
+  uint8_t room[LINK_PREFIXES_BYTES];
+  struct link_prefixes prefixes;
+  (void)link_prefixes_decode(link_settings_prefixes(l, room), &prefixes);
   int rc = change_count(v, out, -1);
+  if (rc == DW_OK && last->has_position)
+    rc = merge_incoming_origin(v, out, link_merge_prefixes(&prefixes), last->origin, last->position.lsn);
   if (rc == DW_OK) rc = batch_delete_in(out, NS_CLUSTER, setting.text, setting.n);
   return rc ? rc : batch_delete_in(out, NS_CLUSTER, place.text, place.n);
 }
@@ -310,10 +316,11 @@ int link_change_decide(void *change, struct write_view *v, dw_batch *out) {
   if (c->action == LINK_ADD && rc == DW_NOT_FOUND) return add_link(&c->link, v, out);
   if (rc) return explain_missing(rc, c->link.name);
   if (c->action == LINK_ADD) return dw_fail(DW_CONFLICT, "a link named %s already exists", c->link.name);
-  if (c->action == LINK_REMOVE) return remove_link(c->link.name, v, out);
 
   dw_link l = c->link;
   rc = write_view_get(v, NS_CLUSTER, key.text, key.n, see_setting, &l);
+  if (c->action == LINK_REMOVE && rc == DW_CORRUPT) place.has_position = false; /* a damaged link can be removed */
+  if (c->action == LINK_REMOVE && (rc == DW_OK || rc == DW_CORRUPT)) return remove_link(&l, &place, v, out);
   if (rc || l.paused == (c->action == LINK_PAUSE)) return rc;
   l.paused = !l.paused;
   place.generation = write_view_lsn(v);

@@ -1,6 +1,7 @@
 """Tests erasures in a link's source that has gone back to older data.   usage: lost_links_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
@@ -174,7 +175,25 @@ def a_lost_link_that_is_added_again_brings_the_erasure(source, puller):
     assert erasures(puller)[0]["kept_keys"] == puller.call("EXISTS", "customer"), erasures(puller)
 
 
-play(an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
+def the_last_increment_of_a_removed_link_is_reported(source, puller):
+    """The link is removed as soon as possible, usually before the source has sent a progress that includes the increment."""
+    start_named(source, puller)
+    for node in (source, puller):
+        dabbawal("merge", "set", node.resp, "balance:", "counter")
+    pull(puller, source)
+    shutil.copytree(source.stop().dir, "copy")
+    source.start()
+    with source.connect() as writer, puller.connect() as reader:
+        await_("the link", lambda: puller.status()["multi_primary"]["links"][0]["state"] == "streaming")
+        writer.call("INCRBY", "balance:lost", 42)
+        await_("the increment", lambda: any(reader.call("EXISTS", "balance:lost") for _ in range(1000)))
+        reader.call("DW.LINK", "REMOVE", source.name)
+    pull(puller, go_back_to_the_copy(source).start())
+    assert kept_keys(source, puller, "balance:") == 1 == puller.call("EXISTS", "balance:lost")
+
+
+play(the_last_increment_of_a_removed_link_is_reported,
+     an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
      a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure, a_lost_link_of_a_slow_source_reports_what_stays,
      a_lost_link_of_a_fast_puller_reports_what_stays, a_lost_link_is_reported_if_the_source_cannot_tell_where_the_histories_diverge,
      lost_values_are_reported_on_later_connections, only_keys_that_stay_are_reported, lost_increments_are_reported,
