@@ -125,6 +125,8 @@ int linked_delete_older_of_others(struct cleanup *);
 int linked_clean(struct cleanup *);
 /* Sets `linked` and requested_ms of a new erasure. That time is not before any write that this cluster has seen. */
 int linked_describe(struct write_view *, struct slice name, struct erasure *);
+/* A decide function for a struct erasure_set. It makes all later writes to linked keys newer than those requests. */
+int linked_decide_clock(void *erasures, struct write_view *, dw_batch *out);
 /* Gets the other clusters whose confirmations can arrive here. */
 int linked_clusters(dw_engine *, dw_snapshot *, struct erasure_cluster others[ERASURE_MAX_CLUSTERS], size_t *count);
 /* Removes the values that are older than the erasure, unless their cluster was new to `names` (merge_knew) or the

@@ -22,6 +22,15 @@ int linked_describe(struct write_view *v, struct slice name, struct erasure *r) 
   return DW_OK;
 }
 
+int linked_decide_clock(void *erasures, struct write_view *v, dw_batch *out) {
+  struct merge *m;
+  uint64_t requested_ms = 0;
+  for (size_t i = 0; i < erasure_set_count(erasures); i++)
+    requested_ms = greatest(requested_ms, erasure_set_at(erasures, i)->requested_ms);
+  const int rc = merge_begin(v, &m);
+  return rc ? rc : merge_advance_clock(m, v, out, requested_ms + 1);
+}
+
 struct cluster_list {
   struct erasure_cluster *at;
   size_t count;
@@ -285,6 +294,22 @@ static bool is_unchanged_since_start(struct cleanup *c, const struct merge_key *
          (part == LATER_ELEMENTS && k->has_field && !later_writes_has_element(c->later, ns, k->key, k->field));
 }
 
+static void precede_write(void *write_ms, struct erasure *r) {
+  r->requested_ms = least(r->requested_ms, *(const uint64_t *)write_ms);
+}
+
+/* All clusters remove the linked values that are older than the request. A start with a slow clock has given its later
+ * writes such times, so the request moves before them. */
+static int spare_writes_since_start(struct cleanup *c, struct write_view *v, const struct loaded *l) {
+  const struct merge_record *record = &l->m->record;
+  uint64_t first_ms = UINT64_MAX;
+  for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
+    if (e->kind == MERGE_VALUE && e->origin.cluster == l->m->state.cluster && e->lsn > c->later->start->start.lsn &&
+        e->lsn <= engine_epoch_end(write_view_engine(v), e->origin.id))
+      first_ms = least(first_ms, hybrid_time_ms(e->time));
+  return erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, precede_write, &first_ms);
+}
+
 /* A restored key has not had the requester's own delete, so a counter goes too. */
 static int remove_restored(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
   struct loaded l;
@@ -292,6 +317,7 @@ static int remove_restored(struct cleanup *c, struct write_view *v, dw_batch *ou
   int rc = load(c, v, record_key, &l);
   if (rc == DW_OK && !l.erasure->remote && l.shown.exists && is_unchanged_since_start(c, &l.key))
     return remove_all_versions(v, out, &l);
+  if (rc == DW_OK && c->later->start) rc = spare_writes_since_start(c, v, &l);
   if (rc == DW_OK && !l.erasure->remote && may_keep_older(c, &l.key)) return remove_older(c, v, out, record_key, true);
   if (rc || !l.erasure->remote || !l.shown.exists) return rc;
   const struct merge_record *record = &l.m->record;

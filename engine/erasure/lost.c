@@ -153,6 +153,7 @@ int erasures_apply_lost(dw_engine *e, struct erasure_set *set, const struct epoc
   struct cleanup c = {.e = e, .set = set, .restoring = true, .later = &writes};
   for (size_t i = 0; i < erasure_set_count(set); i++) erasure_set_at(set, i)->keys = 0;
   if (rc == DW_OK) rc = find_later_writes(e, start->start.lsn, &writes);
+  if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){linked_decide_clock, set}, NULL);
   if (rc == DW_OK) rc = cleanup_delete_older(&c);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++)
     rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, erasure_set_at(set, i)}, NULL);

@@ -12,10 +12,12 @@ from markers import (
     await_complete,
     block_of,
     copy_and_restart,
+    deliver,
     erase,
     erasures,
     fill,
     go_back_to_the_copy,
+    pass_tolerance,
     pull,
     start_named,
     token,
@@ -279,6 +281,30 @@ def an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since(source,
         assert not MARKERS.find(node.dir)
 
 
+def linked_writes_of_a_copy_with_a_slow_clock_stay(source, puller):
+    """One write comes before the erasure is applied again, and one after it. The puller gets the erasure only then."""
+    archiving = archive_flags(source)
+    start_named(source.start(*archiving), puller)
+    pull(puller, source)
+    deliver(copy_and_restart(source), puller)
+    dabbawal("link", "pause", puller.resp, source.name)
+    fill(source)
+    pass_tolerance()
+    erase(source, "--prefix", "customer")
+    await_("the archived erasure", lambda: list(pathlib.Path("archive").glob("*/erasures/*")))
+    for early in ([], ["customer:early"]):
+        go_back_to_the_copy(source).env = faked_clock(FAKETIME="-1h")
+        for key in early:
+            source.start("--name", "without-archive").set(key, "new")
+            dabbawal("declare-copy", source.stop().dir)
+        source.start(*archiving).set("customer:late", "new")
+        await_complete(source)
+        assert sorted(source.call("KEYS", "customer*")) == [*early, "customer:late"]
+    dabbawal("link", "resume", puller.resp, source.name)
+    await_complete(puller)
+    assert sorted(puller.call("KEYS", "customer*")) == ["customer:early", "customer:late"]
+
+
 def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
     archiving = archive_flags(source)
     start_named(source.start(*archiving), puller)
@@ -294,7 +320,8 @@ def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
     assert puller.call("MGET", "customer", "customer:own") == [None, "unrelated"]
 
 
-play(an_erasure_that_is_applied_again_spares_a_later_link, a_rollback_that_looks_like_a_copy_of_the_cluster_causes_a_warning,
+play(linked_writes_of_a_copy_with_a_slow_clock_stay,
+     an_erasure_that_is_applied_again_spares_a_later_link, a_rollback_that_looks_like_a_copy_of_the_cluster_causes_a_warning,
      an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since, only_the_writes_since_the_start_that_lost_the_erasure_stay,
      a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
      the_archive_has_the_erasure, the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing,
