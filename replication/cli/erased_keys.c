@@ -11,6 +11,7 @@
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/error_reply.h"
+#include "wal/base/hash.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 60000u
@@ -80,7 +81,7 @@ static bool parse_answers(const struct resp_reader *reply, size_t count, struct 
   return true;
 }
 
-int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
+static int request(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
   const void *argv[1 + ERASED_KEYS_MAX] = {"DW.ERASED"};
   size_t argl[1 + ERASED_KEYS_MAX] = {strlen(argv[0])};
   memset(answers, 0, count * sizeof *answers);
@@ -91,6 +92,35 @@ int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t coun
   if (x->reply->has_error) return x->denied ? check_denied(x) : check_older_release(x);
   if (parse_answers(x->reply, count, answers)) return DW_OK;
   return dw_fail(DW_CORRUPT, "%s sent an invalid reply to DW.ERASED", x->address);
+}
+
+int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
+  int rc = request(x, keys, count, answers);
+  x->answers_hash = hash64(answers, count * sizeof *answers);
+  x->asked.len = 0;
+  for (size_t i = 0; rc == DW_OK && i < count; i++)
+    if ((rc = buf_append(&x->asked, &keys[i].n, sizeof keys[i].n)) == DW_OK)
+      rc = buf_append(&x->asked, keys[i].data, keys[i].n);
+  return rc;
+}
+
+int erased_keys_recheck(struct erased_keys *x) {
+  struct slice keys[ERASED_KEYS_MAX] = {0};
+  struct last_erasure answers[ERASED_KEYS_MAX];
+  size_t count = 0;
+  for (size_t at = 0, n; at < x->asked.len; at += sizeof n + n) {
+    memcpy(&n, x->asked.data + at, sizeof n);
+    keys[count++] = (struct slice){x->asked.data + at + sizeof n, n};
+  }
+  const int rc = request(x, keys, count, answers);
+  x->overtaken |= rc == DW_OK && hash64(answers, count * sizeof *answers) != x->answers_hash;
+  return rc;
+}
+
+int erased_keys_outcome(const struct erased_keys *x) {
+  if (!x->overtaken) return DW_OK;
+  return dw_fail(DW_CONFLICT, "some keys were erased while this command was writing them, so their old values may be "
+                              "back. Repeat that erasure");
 }
 
 struct listed_record {
@@ -123,6 +153,7 @@ bool erased_keys_find_record(struct erased_keys *x, const char *id, dw_point *po
 
 void erased_keys_close(struct erased_keys *x) {
   buf_free(&x->records);
+  buf_free(&x->asked);
   resp_client_close(x->client);
   x->client = NULL;
 }

@@ -293,6 +293,7 @@ static int put_group(struct run *r) {
     rc = (r->items[k].collection ? ask_restore : ask_set)(r, &r->items[k]);
   r->expects_errors = true;
   if (rc == DW_OK) rc = exchange(r, hear_set);
+  if (rc == DW_OK && !r->opt->dry_run) rc = erased_keys_recheck(&r->primary);
   r->n = r->bytes.len = 0;
   return rc;
 }
@@ -486,6 +487,7 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
     code =
         cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
                  "%s. The restore of the keys is incomplete; run the same command again to finish it", dw_last_error());
+  if (erased_keys_outcome(&r->primary)) code = cli_fail("restore", EXIT_RUNTIME, "%s", dw_last_error());
   if (!say_counts(r) && code == EXIT_OK)
     code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
                     opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");

@@ -24,11 +24,14 @@
  *
  * The GET and the write are not atomic, so another client's write between them is overwritten. To be safe, check
  * with --dry-run first and stop other writers. */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
+#include "engine/role/diverged.h"
 #include "engine/txn/counter.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
@@ -77,6 +80,8 @@ struct question {
 };
 
 struct replay {
+  struct erased_keys erased;
+  uint64_t began_ms; /* by the primary's clock */
   const struct replay_plan *plan;
   struct resp_client *client;
   struct replay_tokens *names;
@@ -342,13 +347,34 @@ static int write_collection(struct replay *r, struct group_op *op) {
   return rc ? rc : lost_collection_write(op->collection, key, op->there, send_command, r);
 }
 
+/* The plan leaves out only what was erased before the replay began. */
+static int drop_erased(struct replay *r) {
+  struct slice keys[GROUP_OPS] = {0};
+  struct last_erasure last[GROUP_OPS];
+  const size_t n = r->n;
+  for (size_t i = 0; i < n; i++) keys[i] = (struct slice){r->bytes.data + r->op[i].key, r->op[i].klen};
+  const int rc = erased_keys_ask(&r->erased, keys, n, last);
+  r->n = 0;
+  for (size_t i = 0; rc == DW_OK && i < n; i++) {
+    if (!last[i].id[0] || last[i].recorded_ms < r->began_ms) {
+      r->op[r->n++] = r->op[i];
+      continue;
+    }
+    printf("skipped a key of the erasure %s\n", last[i].id);
+    r->left++;
+  }
+  return rc;
+}
+
 static int flush(struct replay *r) {
-  int rc = ask_time(r);
+  int rc = drop_erased(r);
+  if (rc == DW_OK) rc = ask_time(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++)
     if (r->op[i].write && !r->dry_run) rc = (r->op[i].collection ? write_collection : write_again)(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
+  if (rc == DW_OK && !r->dry_run) rc = erased_keys_recheck(&r->erased);
   r->n = 0;
   r->bytes.len = 0;
   return rc;
@@ -411,7 +437,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
   return rc;
 }
 
-int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing) {
+static int replay_file(const char *file, const char *to, bool dry_run, bool only_missing) {
   struct replay_plan x = {0};
   struct replay_tokens names = {0};
   struct replay *r = calloc(1, sizeof *r);
@@ -421,9 +447,11 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
     *r = (struct replay){.plan = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};
     rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
     if (rc == DW_OK) rc = ask_names(r);
-    if (rc == DW_OK) rc = replay_find_erased(file, address, &names.erased);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);
+    r->began_ms = r->now_ms;
+    r->erased = (struct erased_keys){.address = address, .command = "diverged replay"};
+    if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &names.erased);
     if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->now_ms);
     if (rc == DW_OK) rc = replay_walk(file, &names, replay_op, r);
     if (rc == DW_OK) rc = flush(r);
@@ -431,6 +459,9 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
     if (r->older_release)
       printf("warning: the primary runs an older release that cannot record this file's idempotency tokens, so a write "
              "or confirmation that a client retries may be applied twice\n");
+    if (r->erased.overtaken && rc) printf("warning: %s\n", dw_last_error());
+    if (r->erased.overtaken) rc = erased_keys_outcome(&r->erased);
+    erased_keys_close(&r->erased);
     resp_client_close(r->client);
     buf_free(&r->bytes);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
@@ -444,5 +475,44 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
   free(names.list);
   buf_free(&names.erased);
   replay_plan_free(&x);
+  return rc;
+}
+
+static int write_all(FILE *out, const void *bytes, size_t n) {
+  return fwrite(bytes, 1, n, out) == n && fflush(out) == 0 ? DW_OK : dw_fail_nomem(n);
+}
+
+static int copy_file(const char *file, FILE *out) {
+  uint8_t head[DIVERGED_HEADER_BYTES];
+  struct diverged_header h;
+  struct diverged_file *f;
+  struct wal_block *b;
+  int rc = diverged_open(env_posix(), file, &h, &f);
+  if (rc) return rc;
+  diverged_header_encode(&h, head);
+  struct hash128 chain = h.from.chain;
+  rc = write_all(out, head, sizeof head);
+  while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
+    rc = write_all(out, b->bytes, block_total_bytes(&b->h));
+    chain = b->h.chain;
+    wal_block_unref(b);
+  }
+  diverged_close(f);
+  if (rc != DW_NOT_FOUND) return rc;
+  if (hash128_eq(&chain, &h.end.chain)) return DW_OK;
+  return dw_fail(DW_STALE, "its node has just rewritten %s; nothing was replayed, so run the command again", file);
+}
+
+/* The plan refers to operations by their place in the file, so all passes must read the same bytes. An erasure can
+ * rewrite the file at any time, so they read a copy in memory. */
+int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing) {
+  char path[40];
+  const int fd = memfd_create("diverged", MFD_CLOEXEC);
+  FILE *copy = fd < 0 ? NULL : fdopen(fd, "w");
+  if (!copy) return dw_fail(DW_IO, "cannot copy %s into memory: %s", file, strerror(errno));
+  snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+  int rc = copy_file(file, copy);
+  if (rc == DW_OK) rc = replay_file(path, to, dry_run, only_missing);
+  (void)fclose(copy);
   return rc;
 }

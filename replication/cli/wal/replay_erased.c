@@ -6,7 +6,6 @@
 
 #include "engine/role/diverged.h"
 #include "replication/cli/cli.h"
-#include "replication/cli/erased_keys.h"
 #include "wal/base/status.h"
 
 struct commit {
@@ -15,7 +14,7 @@ struct commit {
 };
 
 struct search {
-  struct erased_keys primary;
+  struct erased_keys *primary;
   struct buf *found, scratch, key_bytes;
   struct diverged_header header;
   struct commit current;
@@ -30,9 +29,9 @@ struct search {
 static bool is_erased(struct search *s, const struct commit *commit, const struct last_erasure *erasure) {
   dw_point record = {0};
   if (erasure_follows_diverged(record, erasure->recorded_ms, commit->age)) return true;
-  if (erased_keys_find_record(&s->primary, erasure->id, &record))
+  if (erased_keys_find_record(s->primary, erasure->id, &record))
     return erasure_follows_diverged(record, erasure->recorded_ms, commit->age);
-  cli_wrong(s->primary.command,
+  cli_wrong(s->primary->command,
             "warning: LSN %llu names a key of the erasure %s, and only the clocks say that it is newer, so erased "
             "data may come back. An exact check needs the monitor permission and an upgraded primary",
             (unsigned long long)commit->lsn, erasure->id);
@@ -41,7 +40,7 @@ static bool is_erased(struct search *s, const struct commit *commit, const struc
 
 static int ask(struct search *s) {
   for (size_t i = 0, at = 0; i < s->count; at += s->keys[i++].n) s->keys[i].data = s->key_bytes.data + at;
-  int rc = erased_keys_ask(&s->primary, s->keys, s->count, s->answers);
+  int rc = erased_keys_ask(s->primary, s->keys, s->count, s->answers);
   for (size_t i = 0; rc == DW_OK && i < s->count; i++) {
     const struct last_erasure *erasure = &s->answers[i];
     const struct commit *commit = &s->commits[i];
@@ -74,12 +73,12 @@ static int search_block(struct search *s, const struct wal_block *b) {
   return rc;
 }
 
-int replay_find_erased(const char *path, const char *address, struct buf *lsns) {
+int replay_find_erased(const char *path, struct erased_keys *primary, struct buf *lsns) {
   struct diverged_file *file = NULL;
   struct wal_block *b;
   struct search *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
-  s->primary = (struct erased_keys){.address = address, .command = "diverged replay"};
+  s->primary = primary;
   s->found = lsns;
   int rc = diverged_open(env_posix(), path, &s->header, &file);
   while (rc == DW_OK && (rc = diverged_next(file, &b)) == DW_OK) {
@@ -88,7 +87,6 @@ int replay_find_erased(const char *path, const char *address, struct buf *lsns) 
   }
   if (file && rc == DW_NOT_FOUND) rc = ask(s);
   diverged_close(file);
-  erased_keys_close(&s->primary);
   buf_free(&s->scratch);
   buf_free(&s->key_bytes);
   free(s);

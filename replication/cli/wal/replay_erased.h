@@ -2,10 +2,10 @@
 #ifndef DW_CLI_WAL_REPLAY_ERASED_H
 #define DW_CLI_WAL_REPLAY_ERASED_H
 
-#include "wal/base/bytes.h"
+#include "replication/cli/erased_keys.h"
 
-/* Asks the primary at `address`, and prints a line for each such commit. Appends their LSNs to `lsns`, as dw_lsn and in
+/* Asks the primary, and prints a line for each such commit. Appends their LSNs to `lsns`, as dw_lsn and in
  * order. The caller frees it. */
-int replay_find_erased(const char *path, const char *address, struct buf *lsns);
+int replay_find_erased(const char *path, struct erased_keys *primary, struct buf *lsns);
 
 #endif
