@@ -210,8 +210,7 @@ static bool has_overwritten_write(const struct merge *m) {
  * string that the cluster has written until now may hold erased data. A value that has lost a conflict counts too,
  * because the conflict log has it. So does a field or a member, which may only seem newer because of a wrong clock.
  * Another cluster's older value counts as well, because that cluster may have lost it and cannot count it then. If the
- * sender is known to have lost commits, every value and increment counts: its clock may have gone back with its data.
- */
+ * sender is known to have lost commits, every value and increment counts, because its clock may have gone back too. */
 static bool may_hold_erased_data(const struct removal *x, const struct erasure *r) {
   const struct loaded *l = &x->loaded;
   const struct merge_record *record = &l->m->record;

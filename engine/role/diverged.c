@@ -172,8 +172,8 @@ static int read_block(struct diverged_file *f, struct wal_block **out) {
   return rc;
 }
 
-/* A running node may replace the file and fill the old one with zeros (diverged_rewrite.h). The new file has blocks with
- * the same LSNs, so the reader can start on it. Returns false, and keeps the error message, if there is none. */
+/* A running node may replace the file and fill the old one with zeros (diverged_rewrite.h). The new file has blocks
+ * with the same LSNs, so the reader can use it. Returns false, and keeps the error message, if there is none. */
 static bool open_replacement(struct diverged_file *f) {
   const struct dw_message why = dw_error_keep();
   struct diverged_file *now = NULL;

@@ -41,7 +41,7 @@ struct link_source {
   struct link_message hello; /* of the puller */
   struct link_prefixes prefixes;
   struct link_known known;
-  dw_lsn first_lost_lsn; /* as for merge_link_prefixes, in case that the prefixes are not linked */
+  dw_lsn first_lost_lsn; /* as for merge_link_prefixes, if the prefixes are not linked yet */
 
   dw_snapshot *snapshot; /* while ranges are compared */
   struct buf request_bytes;
