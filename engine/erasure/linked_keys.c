@@ -228,15 +228,30 @@ static bool may_hold_erased_data(const struct removal *x, const struct erasure *
   return has_value && x->overwritten && !l->key.has_field && l->rule.kind != MERGE_COUNTER;
 }
 
+static bool is_lost_write(const struct merge *m, struct merge_origin origin, dw_lsn lsn) {
+  return origin.cluster == m->state.cluster && lsn > engine_epoch_end(m->engine, origin.id);
+}
+
+/* A link can bring back what this cluster had written and lost. Its own deletes have missed that. */
+static bool holds_lost_write(const struct loaded *l) {
+  const struct merge_record *record = &l->m->record;
+  for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
+    if (e->kind == MERGE_VALUE && is_lost_write(l->m, e->origin, e->lsn)) return true;
+  for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++)
+    if (s->account != MERGE_ACCOUNT_REQUESTS && sum_counts(s) && is_lost_write(l->m, s->origin, s->lsn))
+      return l->shown.exists;
+  return false;
+}
+
 /* A reopened erasure must not remove what another cluster has spared and sent since then. */
 static void drop_for(void *arg, struct erasure *r) {
   struct removal *x = arg;
   struct merge *m = x->loaded.m;
   const struct merge_entry *shown = x->loaded.shown.source;
   const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
-  if (!(r->remote || x->also_own_erasures) || r->cleaned_lsn) return;
-  x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
-  r->kept_keys += !x->also_own_erasures && may_hold_erased_data(x, r);
+  if (!r->remote && !x->also_own_erasures) return;
+  if (!r->cleaned_lsn) x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
+  r->kept_keys += x->also_own_erasures ? holds_lost_write(&x->loaded) : !r->cleaned_lsn && may_hold_erased_data(x, r);
   r->keys += x->counts && was_shown && shown->kind == MERGE_NO_VERSION;
 }
 
@@ -299,12 +314,12 @@ static void precede_write(void *write_ms, struct erasure *r) {
 
 /* All clusters remove the linked values that are older than the request. A start with a slow clock has given its later
  * writes such times, so the request moves before them. */
-static int spare_writes_since_start(struct cleanup *c, struct write_view *v, const struct loaded *l) {
+static int spare_writes_since_start(struct cleanup *c, const struct loaded *l) {
   const struct merge_record *record = &l->m->record;
   uint64_t first_ms = UINT64_MAX;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
     if (e->kind == MERGE_VALUE && e->origin.cluster == l->m->state.cluster && e->lsn > c->later->start->start.lsn &&
-        e->lsn <= engine_epoch_end(write_view_engine(v), e->origin.id))
+        !is_lost_write(l->m, e->origin, e->lsn))
       first_ms = least(first_ms, hybrid_time_ms(e->time));
   return erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, precede_write, &first_ms);
 }
@@ -316,7 +331,7 @@ static int remove_restored(struct cleanup *c, struct write_view *v, dw_batch *ou
   int rc = load(c, v, record_key, &l);
   if (rc == DW_OK && !l.erasure->remote && l.shown.exists && is_unchanged_since_start(c, &l.key))
     return remove_all_versions(v, out, &l);
-  if (rc == DW_OK && c->later->start) rc = spare_writes_since_start(c, v, &l);
+  if (rc == DW_OK && c->later->start) rc = spare_writes_since_start(c, &l);
   if (rc == DW_OK && !l.erasure->remote && may_keep_older(c, &l.key)) return remove_older(c, v, out, record_key, true);
   if (rc || !l.erasure->remote || !l.shown.exists) return rc;
   const struct merge_record *record = &l.m->record;

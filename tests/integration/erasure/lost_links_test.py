@@ -192,7 +192,28 @@ def the_last_increment_of_a_removed_link_is_reported(source, puller):
     assert kept_keys(source, puller, "balance:") == 1 == puller.call("EXISTS", "balance:lost")
 
 
-play(the_last_increment_of_a_removed_link_is_reported,
+def increments_that_come_back_after_the_erasure_are_reported(source, puller):
+    """When the new link connects, the source has all of its writes again, so the puller learns of no loss."""
+    start_named(source, puller)
+    for node in (source, puller):
+        dabbawal("merge", "set", node.resp, "balance:", "counter")
+    pull(puller, source)
+    pull(source, puller)
+    dabbawal("link", "pause", source.resp, puller.name)
+    copy_and_restart(source).call("INCRBY", "balance:lost", 42)
+    deliver(source, puller)
+    dabbawal("link", "remove", puller.resp, source.name)
+    erase(go_back_to_the_copy(source).start(), "--prefix", "balance:")
+    dabbawal("link", "resume", source.resp, puller.name)
+    deliver(puller, source)
+    pull(puller, source)
+    for node in (source, puller):
+        await_complete(node)
+        assert erasures(node)[0]["kept_keys"] == 1 == node.call("EXISTS", "balance:lost"), erasures(node)
+    assert kept_keys(source, puller, "balance:") == 0 == puller.call("EXISTS", "balance:lost")
+
+
+play(increments_that_come_back_after_the_erasure_are_reported, the_last_increment_of_a_removed_link_is_reported,
      an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
      a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure, a_lost_link_of_a_slow_source_reports_what_stays,
      a_lost_link_of_a_fast_puller_reports_what_stays, a_lost_link_is_reported_if_the_source_cannot_tell_where_the_histories_diverge,
