@@ -5,6 +5,7 @@
 #include "engine/erasure/internal.h"
 #include "engine/erasure/links.h"
 #include "engine/format/features.h"
+#include "engine/merge/rules/sums.h"
 #include "engine/merge/state.h"
 #include "wal/base/minmax.h"
 
@@ -149,6 +150,19 @@ static bool drop_older(const struct erasure_arrival *a, struct merge *m, const s
   return dropped;
 }
 
+/* Increments have no time, so they stay. A source that never gets the erasure cannot count them, so this cluster does.
+ */
+static bool brings_increments(const struct erasure_arrival *a, const struct merge *m, const struct erasure *r,
+                              struct slice key) {
+  const struct merge_record *joined = &m->joined;
+  if (erasure_peer_stage(r, a->link->source) >= ERASURE_DELETED || a->age.since_ms > r->requested_ms ||
+      merge_rule_of(&m->state, key).kind != MERGE_COUNTER)
+    return false;
+  for (uint32_t i = 0; i < joined->sums_n; i++)
+    if (joined->sums[i].origin.cluster == a->link->source && sum_counts(&joined->sums[i])) return true;
+  return false;
+}
+
 /* Returns true if the write would store the name of an erased key again, and nothing newer. */
 static bool brings_only_name(const struct merge *m, const struct erasure *r, struct slice key) {
   const struct merge_rule rule = merge_rule_of(&m->state, key);
@@ -164,8 +178,13 @@ static int check(void *arg, struct merge *m, const struct merge_key *k, bool *ca
   struct erasure r;
   bool closed, dropped = false;
   int rc = DW_OK;
-  for (size_t i = a->first; rc == DW_OK && i < a->next; i++)
-    if ((rc = erasure_get(&log, &suspect_at(a, i)->id, &r, &closed)) == DW_OK) dropped |= drop_older(a, m, &r, k->key);
+  for (size_t i = a->first; rc == DW_OK && i < a->next; i++) {
+    if ((rc = erasure_get(&log, &suspect_at(a, i)->id, &r, &closed))) break;
+    dropped |= drop_older(a, m, &r, k->key);
+    if (r.kept_keys || r.remote || !brings_increments(a, m, &r, k->key)) continue;
+    r.kept_keys = 1;
+    rc = erasure_put(a->view, a->out, &r, closed);
+  }
   *cancelled |= dropped;
   for (size_t i = a->first; rc == DW_OK && i < a->next; i++) {
     rc = erasure_get(&log, &suspect_at(a, i)->id, &r, &closed);

@@ -6,7 +6,7 @@ import sys
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, archive_a_write, await_complete, erase, erasures, report
+from markers import Markers, archive_a_write, await_complete, deliver, erase, erasures, pull, report, start_named
 from nodes import dabbawal, tool
 from processes import await_
 from scenes import play, says
@@ -211,7 +211,25 @@ def no_feed_continues_from_an_export_that_omitted_a_linked_key(a, c, delayed):
     says(dabbawal("feed", c.resp, "--no-follow", "--from", position, code=1), "omitted linked keys")
 
 
-play(no_feed_continues_from_an_export_that_omitted_a_linked_key, an_erasure_covers_only_what_its_links_carry,
+def increments_from_a_source_that_never_gets_the_erasure_are_reported(source, puller):
+    start_named(source, puller)
+    for node in (source, puller):
+        dabbawal("merge", "set", node.resp, "balance:", "counter")
+    pull(puller, source)
+    dabbawal("link", "pause", puller.resp, source.name)
+    source.call("INCRBY", "balance:1", 42)
+    erase(puller, "--prefix", "balance:")
+    await_complete(puller)
+    dabbawal("link", "resume", puller.resp, source.name)
+    deliver(source, puller)
+    assert puller.call("GET", "balance:1") == "42" and erasures(puller)[0]["kept_keys"] == 1, erasures(puller)
+    erase(puller, "--prefix", "balance:")
+    await_complete(puller, 2)
+    assert not puller.call("EXISTS", "balance:1") and not any(one["kept_keys"] for one in erasures(puller)), erasures(puller)
+
+
+play(increments_from_a_source_that_never_gets_the_erasure_are_reported,
+     no_feed_continues_from_an_export_that_omitted_a_linked_key, an_erasure_covers_only_what_its_links_carry,
      a_new_link_removes_only_copies_of_what_was_erased_before,
      older_values_stay_out_after_an_erasure_is_complete, keys_that_changed_before_the_erasure_arrived_are_reported,
      erased_data_that_stays_only_in_the_conflict_log_is_reported, a_counter_that_returns_from_its_source_is_reported)
