@@ -2,6 +2,7 @@
  *
  *   erase.c      dw_erase deletes the keys and logs the record (record.h, table.c)
  *   filter.c     keeps erased data from the readers of old data (interface/filter.h)
+ *   recent.c     refuses a write of old data if its key has just been erased
  *   log_search.c finds the erasures for it that no engine has applied
  *   job.c        the background job; on the primary it carries out the decisions of progress.h
  *   cleanup.c    deletes the other records that hold the keys; linked_keys.c has the part for linked keys
@@ -59,6 +60,8 @@ bool erasures_in_progress(dw_engine *);
 int erasures_list_open(dw_engine *, dw_erasure *out, size_t cap, size_t *count, uint64_t *total, uint64_t *oldest_ms);
 /* Returns when the newest erasure was recorded in this cluster, in ms since the Unix epoch, or 0. */
 uint64_t erasures_last_ms(dw_engine *);
+/* Gets a mark for recent_erasures_check. A filter that is created afterwards knows all erasures before the mark. */
+int erasures_mark(dw_engine *, dw_lsn *mark);
 
 /* Visits, once each, the other clusters that may have had an erasure's keys and have not confirmed their purge. Without
  * an id, it checks all erasures. */

@@ -9,6 +9,7 @@
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/later_writes.h"
 #include "engine/erasure/progress.h"
+#include "engine/erasure/recent.h"
 #include "wal/base/thread_pool.h"
 
 /* The state of this node's purge. Only the job uses it. */
@@ -36,7 +37,9 @@ struct erasures {
   bool accepts_damage;                 /* see erasure_filter_accept_damage */
   uint64_t opened_epoch, opened_ms;    /* at the end of the open; the time is monotonic */
 
-  struct unchecked_writes unchecked; /* only the log leader uses it */
+  /* Only the log leader uses these two. */
+  struct unchecked_writes unchecked;
+  struct recent_erasures recent;
 
   pthread_mutex_t mu; /* guards the next fields; taken after all other locks */
   struct erasure_reason cleaning, purging;
@@ -65,6 +68,7 @@ struct erasure_summary {
   uint8_t secret[CIPHER_KEY_BYTES]; /* for this cluster's own erasures; all zero until the first one */
   uint64_t total, open, last_ms;
   dw_lsn changed_lsn, cleaned_lsn; /* the highest ones of all records */
+  struct hash128 last_id; /* of the erasure that was recorded at last_ms; all zero if an older release wrote this */
 };
 int erasure_summary_get(const struct keyspace *, struct erasure_summary *); /* all zero if there is no erasure */
 int erasure_summary_put(dw_batch *out, const struct erasure_summary *);

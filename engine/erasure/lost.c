@@ -32,7 +32,8 @@ uint64_t erasure_age_ms(dw_engine *e, uint64_t recorded_ms) {
 struct erasure_evidence erasure_evidence_of(dw_engine *e, dw_point reached, uint64_t recorded_ms, uint64_t age_ms) {
   const struct erasures *x = erasures_of(e);
   const bool precedes_start = age_ms >= env_mono_ms(engine_env(e)) - x->opened_ms;
-  return (struct erasure_evidence){reached, recorded_ms, precedes_start ? x->opened_epoch : 0};
+  return (struct erasure_evidence){
+      .reached = reached, .recorded_ms = recorded_ms, .later_epoch = precedes_start ? x->opened_epoch : 0};
 }
 
 /* Returns the index of the first epoch after the erasure, or `count` if there is none. */
@@ -70,18 +71,32 @@ static bool may_be_unsynced(dw_engine *e) {
   return may;
 }
 
-uint64_t erasures_evidence_ms(dw_engine *e) {
+uint64_t erasures_evidence_ms(dw_engine *e, struct hash128 *id) {
   struct erasure_summary s;
-  return erasure_summary_applied(e, &s) || (s.open && may_be_unsynced(e)) ? 0 : s.last_ms;
+  const bool usable = erasure_summary_applied(e, &s) == DW_OK && !(s.open && may_be_unsynced(e));
+  *id = usable ? s.last_id : (struct hash128){{0}};
+  return usable ? s.last_ms : 0;
 }
 
-/* An erasure that was applied again from the archive has kept only the time of its request. */
-static bool lacks_erasure(dw_engine *e, uint64_t recorded_ms) {
+/* An erasure that was applied again from the archive is recorded at a new time, but usually keeps that of its request.
+ */
+static bool lacks_erasure_of_time(dw_engine *e, uint64_t recorded_ms) {
   struct erasure_set own = {0};
   bool lacks = erasures_changed(e, NULL, &(dw_lsn){0}, &own) == DW_OK;
   for (size_t i = 0; lacks && i < erasure_set_count(&own); i++)
     lacks = erasure_set_at(&own, i)->recorded_ms != recorded_ms && erasure_set_at(&own, i)->requested_ms != recorded_ms;
   buf_free(&own.bytes);
+  return lacks;
+}
+
+static bool lacks_erasure(dw_engine *e, const struct erasure_evidence *seen) {
+  struct keyspace k = {0};
+  struct erasure r;
+  bool closed;
+  if (hash128_eq(&seen->id, &(struct hash128){{0}})) return lacks_erasure_of_time(e, seen->recorded_ms);
+  const bool lacks =
+      dw_snapshot_create(e, NULL, &k.snapshot) == DW_OK && erasure_get(&k, &seen->id, &r, &closed) == DW_NOT_FOUND;
+  dw_snapshot_destroy(k.snapshot);
   return lacks;
 }
 
@@ -101,7 +116,7 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   const struct epoch_record *fork = first_unshared_epoch(epochs, count, follower);
   if (start && fork && fork < start) start = fork; /* a restart after the histories had diverged has lost nothing */
   if (!start || start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
-  if (withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
+  if (withhold_check(e) || !lacks_erasure(e, &seen)) return;
   if (!trusted || !is_confirmed(start, seen)) {
     engine_log(e, DW_LOG_WARN,
                "node %" PRIu64 " reports an erasure that this primary lacks, but it %s, so this primary keeps serving. "

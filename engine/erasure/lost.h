@@ -23,6 +23,7 @@ struct erasure_evidence {
   dw_point reached;
   uint64_t recorded_ms;
   uint64_t later_epoch; /* one of this node's that began after the erasure, whatever its time says; 0 if unknown */
+  struct hash128 id;    /* of a follower's erasure; all zero if an older release has recorded or sent it */
 };
 
 /* Returns the erasure's age by this node's clock, or UINT64_MAX if that clock is before it. */
@@ -34,8 +35,9 @@ struct erasure_evidence erasure_evidence_of(dw_engine *, dw_point reached, uint6
  * erasure belongs to a history that has run beside this one, or that a later promotion has overruled. No I/O. */
 const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count, struct erasure_evidence);
 
-/* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. */
-uint64_t erasures_evidence_ms(dw_engine *);
+/* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. It also
+ * sets that erasure's id. */
+uint64_t erasures_evidence_ms(dw_engine *, struct hash128 *id);
 /* For a primary whose history differs from a follower's. Withholds the data (engine/role/withhold.h) if that shows
  * that a start of this node has lost an erasure. It only logs a claim that is in doubt or not trusted. Blocks. */
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,

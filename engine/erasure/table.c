@@ -1,6 +1,6 @@
 /* The records in NS_ERASURES.
  *
- *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64
+ *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64 [last_id:16]
  *   "n" cluster -> the roster (nodes.c)
  *   "o" id -> an open erasure
  *   "c" id -> a closed one */
@@ -19,7 +19,12 @@ static int decode_summary(void *arg, const char *val, size_t n) {
   struct erasure_summary *s = arg;
   if (n < SUMMARY_BYTES) return dw_fail(DW_CORRUPT, "the summary of the erasures is damaged");
   const char *p = val + CIPHER_KEY_BYTES;
-  *s = (struct erasure_summary){{0}, get_u64(p), get_u64(p + 8), get_u64(p + 16), get_u64(p + 24), get_u64(p + 32)};
+  *s = (struct erasure_summary){.total = get_u64(p),
+                                .open = get_u64(p + 8),
+                                .last_ms = get_u64(p + 16),
+                                .changed_lsn = get_u64(p + 24),
+                                .cleaned_lsn = get_u64(p + 32)};
+  if (n >= SUMMARY_BYTES + sizeof s->last_id) memcpy(&s->last_id, val + SUMMARY_BYTES, sizeof s->last_id);
   memcpy(s->secret, val, sizeof s->secret);
   return DW_OK;
 }
@@ -43,7 +48,8 @@ int erasure_summary_applied(dw_engine *e, struct erasure_summary *s) {
 
 int erasure_summary_put(dw_batch *out, const struct erasure_summary *s) {
   const uint64_t numbers[] = {s->total, s->open, s->last_ms, s->changed_lsn, s->cleaned_lsn};
-  uint8_t value[SUMMARY_BYTES];
+  uint8_t value[SUMMARY_BYTES + sizeof s->last_id];
+  memcpy(value + SUMMARY_BYTES, &s->last_id, sizeof s->last_id);
   memcpy(value, s->secret, sizeof s->secret);
   for (size_t i = 0; i < 5; i++) put_u64(value + CIPHER_KEY_BYTES + 8 * i, numbers[i]);
   return batch_put_in(out, NS_ERASURES, &SUMMARY_KEY, 1, value, sizeof value);
@@ -76,7 +82,9 @@ int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool clo
   int rc = erasure_summary_get(&k, &s);
   if (rc == DW_OK && !s.total) rc = write_view_require_feature(v, out, BLOCK_FEATURE_ERASURE);
   if (rc == DW_OK) rc = erasure_get(&k, &r->id, &before, &was_closed);
-  if (rc == DW_NOT_FOUND) {
+  const bool is_new = rc == DW_NOT_FOUND;
+  if (is_new) {
+    s.last_id = r->id;
     s.last_ms = r->recorded_ms = write_view_now_ms(v);
     r->recorded_lsn = write_view_lsn(v);
     s.total++;
@@ -90,6 +98,7 @@ int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool clo
     if (closed != was_closed) rc = batch_delete_in(out, NS_ERASURES, key_of(&r->id, was_closed, key).data, KEY_BYTES);
     if (rc) return rc;
   }
+  recent_erasures_note(v, s.changed_lsn, is_new || (r->widened && r->stage == ERASURE_RECEIVED) ? &r->id : NULL);
   s.changed_lsn = r->changed_lsn = write_view_lsn(v);
   s.cleaned_lsn = greatest(s.cleaned_lsn, r->cleaned_lsn);
   if (!r->remote) memcpy(s.secret, r->secret, sizeof s.secret);
@@ -168,4 +177,11 @@ int erasures_changed(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, struct er
 uint64_t erasures_last_ms(dw_engine *e) {
   struct erasure_summary s;
   return erasure_summary_applied(e, &s) ? UINT64_MAX : s.last_ms;
+}
+
+int erasures_mark(dw_engine *e, dw_lsn *mark) {
+  struct erasure_summary s;
+  const int rc = erasure_summary_applied(e, &s);
+  *mark = s.changed_lsn;
+  return rc;
 }

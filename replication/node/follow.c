@@ -203,8 +203,8 @@ static void fill_position(struct node *n, struct receiver_position *out) {
                                     .unshown = pos.touched.lsn - pos.applied.lsn,
                                     .durable_lsn = pos.durable_lsn,
                                     .commit_lsn = pos.commit_lsn,
-                                    .resume = ckpt_in_id(n->follow->in),
-                                    .erased_ms = erasures_evidence_ms(n->e)};
+                                    .resume = ckpt_in_id(n->follow->in)};
+  out->erased_ms = erasures_evidence_ms(n->e, &out->erasure_id);
   out->erasure_age_ms = out->erased_ms ? erasure_age_ms(n->e, out->erased_ms) : 0;
   struct epoch_record last[MSG_HELLO_EPOCHS];
   out->epoch_count = (uint32_t)engine_last_epochs(n->e, last, MSG_HELLO_EPOCHS);

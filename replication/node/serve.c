@@ -296,8 +296,9 @@ static void check_erasures(const struct locate_job *j) {
   struct epoch_hashes epochs = {0};
   for (; epochs.count < h->epoch_count && epochs.count < EPOCH_HASHES_MAX; epochs.count++)
     epochs.at[epochs.count] = h->epochs[epochs.count].hash;
-  erasures_check_follower(e, j->epochs, j->epoch_count, h->node_id, !j->peer->guest,
-                          erasure_evidence_of(e, reached, h->erased_ms, h->erasure_age_ms), &epochs);
+  struct erasure_evidence seen = erasure_evidence_of(e, reached, h->erased_ms, h->erasure_age_ms);
+  seen.id = h->erasure_id;
+  erasures_check_follower(e, j->epochs, j->epoch_count, h->node_id, !j->peer->guest, seen, &epochs);
 }
 
 /* No follower may get withheld data, or give up its own for it. */

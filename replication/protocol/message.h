@@ -221,6 +221,7 @@ struct msg_hello {
   struct msg_formats formats;                /* appended later */
   uint64_t erased_ms; /* appended later: when its newest erasure was recorded; 0 if unknown */
   uint64_t erasure_age_ms; /* how long ago that was by its clock; UINT64_MAX if that clock is before it */
+  struct hash128 erasure_id; /* appended later: that erasure's id; all zero if unknown */
 };
 
 enum msg_follows { FOLLOWS_STREAM = 1, FOLLOWS_TRUNCATE = 2, FOLLOWS_BOOTSTRAP = 3 };

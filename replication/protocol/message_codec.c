@@ -93,7 +93,7 @@ static size_t hello_erased_at(const struct msg_hello *m) {
 }
 
 static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
-  if (m->formats.features) return hello_erased_at(m) + (m->erased_ms ? HELLO_ERASED_BYTES : 0);
+  if (m->formats.features) return hello_erased_at(m) + (m->erased_ms ? HELLO_ERASED_BYTES + sizeof m->erasure_id : 0);
   if (m->member.name[0]) return hello_features_at(m);
   if (m->formats.reads) return hello_name_at(m);
   if (m->epoch_count) return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES;
@@ -102,7 +102,7 @@ static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
 
 int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_hello *m) {
   uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES + DW_NAME_BYTES +
-            MSG_FEATURES_BYTES + HELLO_ERASED_BYTES] = {0};
+            MSG_FEATURES_BYTES + HELLO_ERASED_BYTES + sizeof m->erasure_id] = {0};
   uint32_t flags = (m->rejoin ? HELLO_REJOIN : 0) | (m->hashes ? HELLO_HASHES : 0) | (m->news ? HELLO_NEWS : 0);
   if (m->member.delayed) flags |= HELLO_DELAYED;
   put_u16(p, m->version_min);
@@ -133,6 +133,7 @@ int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_he
   msg_features_encode(&m->formats, p + hello_features_at(m));
   put_u64(p + hello_erased_at(m), m->erased_ms);
   put_u64(p + hello_erased_at(m) + 8, m->erasure_age_ms);
+  memcpy(p + hello_erased_at(m) + HELLO_ERASED_BYTES, &m->erasure_id, sizeof m->erasure_id);
   return msg_put(b, s, MSG_HELLO, p, hello_bytes(m, flags));
 }
 
@@ -205,6 +206,9 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   if (m->formats.features & BLOCK_FEATURE_ERASURE && f->h.body_len >= hello_erased_at(m) + HELLO_ERASED_BYTES) {
     m->erased_ms = get_u64(p + hello_erased_at(m));
     m->erasure_age_ms = m->erased_ms ? get_u64(p + hello_erased_at(m) + 8) : 0;
+    const size_t id_at = hello_erased_at(m) + HELLO_ERASED_BYTES;
+    if (m->erased_ms && f->h.body_len >= id_at + sizeof m->erasure_id)
+      memcpy(&m->erasure_id, p + id_at, sizeof m->erasure_id);
   }
   printable(m->region);
   m->has_member = f->h.body_len >= HELLO_FLAGS_AT && !all_zero(p + MSG_HELLO_BYTES, MSG_MEMBER_BYTES);

@@ -178,7 +178,8 @@ void recv_hello(struct receiver *r) {
                         .news = true,
                         .formats = r->cfg.formats,
                         .erased_ms = r->pos.erased_ms,
-                        .erasure_age_ms = r->pos.erasure_age_ms};
+                        .erasure_age_ms = r->pos.erasure_age_ms,
+                        .erasure_id = r->pos.erasure_id};
   r->told_formats = r->cfg.formats;
   r->told_formats.purged_lsn = 0; /* HELLO does not carry it */
   if (r->pos.has_cluster) h.cluster_id = r->pos.cluster_id;

@@ -96,6 +96,7 @@ struct receiver_position {
   uint32_t epoch_count;
   struct msg_epoch epochs[MSG_HELLO_EPOCHS]; /* the last ones of its log, newest first; for HELLO */
   uint64_t erased_ms, erasure_age_ms;        /* for HELLO */
+  struct hash128 erasure_id;                 /* likewise */
 };
 
 enum recv_action_type {

@@ -23,7 +23,7 @@ from markers import (
     token,
 )
 from nodes import HOST, dabbawal, faked_clock, tool
-from processes import await_, eventually
+from processes import await_, eventually, free_ports
 from scenes import add_user, play, says
 
 MARKERS = Markers()
@@ -305,6 +305,28 @@ def linked_writes_of_a_copy_with_a_slow_clock_stay(source, puller):
     assert sorted(puller.call("KEYS", "customer*")) == ["customer:early", "customer:late"]
 
 
+def a_follower_does_not_stop_a_primary_that_has_applied_its_erasure_again(primary, follower):
+    """A write with a slow clock moves the time of the request, so only the id shows that the erasure is the same."""
+    flags = "--node-id", 1, *archive_flags(primary)
+    start_named(primary.start(*flags))
+    dabbawal("link", "add", primary.resp, "unused", free_ports(1)[0])
+    follower.start("--node-id", 2, "--primary", primary.listen)
+    primary.await_followers(1, counting=False)
+    fill(copy_and_restart(primary))
+    primary.await_followers(1, counting=False)
+    pass_tolerance()
+    erase(primary, "--prefix", "customer")
+    await_complete(primary)
+    follower.stop()
+    go_back_to_the_copy(primary).env = faked_clock(FAKETIME="-1h")
+    primary.start("--node-id", 1).set("customer:early", "new")
+    dabbawal("declare-copy", primary.stop().dir)
+    primary.start(*flags)
+    follower.start()
+    await_("the refusal", lambda: "refused" in follower.log()[follower.log_start:])
+    assert primary.ask("MGET", "customer", "customer:early") == [None, "new"]
+
+
 def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
     archiving = archive_flags(source)
     start_named(source.start(*archiving), puller)
@@ -320,7 +342,7 @@ def an_erasure_that_is_applied_again_spares_a_later_link(source, puller):
     assert puller.call("MGET", "customer", "customer:own") == [None, "unrelated"]
 
 
-play(linked_writes_of_a_copy_with_a_slow_clock_stay,
+play(linked_writes_of_a_copy_with_a_slow_clock_stay, a_follower_does_not_stop_a_primary_that_has_applied_its_erasure_again,
      an_erasure_that_is_applied_again_spares_a_later_link, a_rollback_that_looks_like_a_copy_of_the_cluster_causes_a_warning,
      an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since, only_the_writes_since_the_start_that_lost_the_erasure_stay,
      a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,

@@ -1,0 +1,53 @@
+/* See recent.h. */
+#include "engine/erasure/recent.h"
+
+#include "engine/erasure/internal.h"
+#include "wal/base/minmax.h"
+#include "wal/base/status.h"
+
+static struct recent_erasures *recent_of(const struct write_view *v) {
+  return &erasures_of(write_view_engine(v))->recent;
+}
+
+void recent_erasures_note(struct write_view *v, dw_lsn changed_lsn, const struct hash128 *id) {
+  struct recent_erasures *recent = recent_of(v);
+  if (recent->epoch != write_view_epoch(v)) {
+    recent->epoch = write_view_epoch(v);
+    recent->since_lsn = changed_lsn;
+    recent->added = 0;
+  }
+  if (!id) return;
+  struct recent_erasure *slot = &recent->at[recent->added % RECENT_ERASURES_MAX];
+  if (recent->added++ >= RECENT_ERASURES_MAX) recent->since_lsn = greatest(recent->since_lsn, slot->lsn);
+  *slot = (struct recent_erasure){write_view_lsn(v), *id};
+}
+
+static int load_since(struct write_view *v, dw_lsn mark, struct erasure_set *set) {
+  const struct recent_erasures *recent = recent_of(v);
+  struct erasure r;
+  bool closed;
+  int rc = DW_OK;
+  if (recent->epoch != write_view_epoch(v) || mark < recent->since_lsn)
+    return dw_fail(DW_STALE, "nothing was written, because this primary cannot tell which keys have been erased since "
+                             "the write was prepared");
+  for (size_t i = 0; rc == DW_OK && i < least(recent->added, (size_t)RECENT_ERASURES_MAX); i++) {
+    if (recent->at[i].lsn <= mark) continue;
+    rc = erasure_get(&(struct keyspace){.log = v}, &recent->at[i].id, &r, &closed);
+    rc = rc == DW_OK ? erasure_set_add(set, &r) : rc == DW_NOT_FOUND ? DW_OK : rc;
+  }
+  return rc;
+}
+
+int recent_erasures_check(struct write_view *v, dw_lsn mark, struct slice key, bool *erased) {
+  struct erasure_summary s;
+  struct erasure_set set = {0};
+  struct erasure *found = NULL;
+  *erased = false;
+  int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
+  if (rc || s.changed_lsn == mark) return rc;
+  rc = load_since(v, mark, &set);
+  if (rc == DW_OK) rc = erasure_set_match(&set, key.data, key.n, &found);
+  buf_free(&set.bytes);
+  *erased = found != NULL;
+  return rc;
+}
