@@ -194,8 +194,13 @@ bool linked_drop_older(const struct merge_state *s, const struct merge_rows *nam
   return dropped;
 }
 
+struct removal;
+/* Returns true if a key that stays must be reported as not erased. */
+typedef bool is_kept_fn(const struct removal *, const struct erasure *);
+
 struct removal {
   struct loaded loaded;
+  is_kept_fn *is_kept;
   bool also_own_erasures, counts, changed;
   bool overwritten; /* another cluster has replaced a write of this one, possibly with a value that is made from it */
 };
@@ -216,6 +221,7 @@ static bool may_hold_erased_data(const struct removal *x, const struct erasure *
   const struct merge_record *record = &l->m->record;
   const uint64_t own = l->m->state.cluster;
   bool has_value = false;
+  if (r->cleaned_lsn) return false;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++) {
     if (e->kind != MERGE_VALUE && e->kind != MERGE_FOLDED) continue;
     if (e->origin.cluster == own || r->source_lost_commits || hybrid_time_ms(e->time) < r->requested_ms) return true;
@@ -228,17 +234,16 @@ static bool may_hold_erased_data(const struct removal *x, const struct erasure *
   return has_value && x->overwritten && !l->key.has_field && l->rule.kind != MERGE_COUNTER;
 }
 
-static bool is_lost_write(const struct merge *m, struct merge_origin origin, dw_lsn lsn) {
-  return origin.cluster == m->state.cluster && lsn > engine_epoch_end(m->engine, origin.id);
-}
-
 /* A link can bring back what this cluster had written and lost. Its own deletes have missed that. */
-static bool holds_lost_write(const struct loaded *l) {
+static bool holds_lost_write(const struct removal *x, const struct erasure *r) {
+  const struct loaded *l = &x->loaded;
+  (void)r;
   const struct merge_record *record = &l->m->record;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
-    if (e->kind == MERGE_VALUE && is_lost_write(l->m, e->origin, e->lsn)) return true;
+    if (e->kind == MERGE_VALUE && merge_is_lost_write(l->m->engine, &l->m->state, e->origin, e->lsn)) return true;
   for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++)
-    if (s->account != MERGE_ACCOUNT_REQUESTS && sum_counts(s) && is_lost_write(l->m, s->origin, s->lsn))
+    if (s->account != MERGE_ACCOUNT_REQUESTS && sum_counts(s) &&
+        merge_is_lost_write(l->m->engine, &l->m->state, s->origin, s->lsn))
       return l->shown.exists;
   return false;
 }
@@ -251,7 +256,7 @@ static void drop_for(void *arg, struct erasure *r) {
   const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
   if (!r->remote && !x->also_own_erasures) return;
   if (!r->cleaned_lsn) x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
-  r->kept_keys += x->also_own_erasures ? holds_lost_write(&x->loaded) : !r->cleaned_lsn && may_hold_erased_data(x, r);
+  r->kept_keys += x->is_kept(x, r);
   r->keys += x->counts && was_shown && shown->kind == MERGE_NO_VERSION;
 }
 
@@ -259,7 +264,8 @@ static void drop_for(void *arg, struct erasure *r) {
  * beat a newer write. */
 static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key,
                         bool also_own_erasures) {
-  struct removal x = {.also_own_erasures = also_own_erasures};
+  struct removal x = {.also_own_erasures = also_own_erasures,
+                      .is_kept = also_own_erasures ? holds_lost_write : may_hold_erased_data};
   struct loaded *l = &x.loaded;
   int rc = load(c, v, record_key, l);
   /* After a change of the rule, the key may still show a value that loses now. */
@@ -319,7 +325,7 @@ static int spare_writes_since_start(struct cleanup *c, const struct loaded *l) {
   uint64_t first_ms = UINT64_MAX;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
     if (e->kind == MERGE_VALUE && e->origin.cluster == l->m->state.cluster && e->lsn > c->later->start->start.lsn &&
-        !is_lost_write(l->m, e->origin, e->lsn))
+        !merge_is_lost_write(l->m->engine, &l->m->state, e->origin, e->lsn))
       first_ms = least(first_ms, hybrid_time_ms(e->time));
   return erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, precede_write, &first_ms);
 }

@@ -15,10 +15,11 @@ static bool is_withheld(const struct erasure *r, const struct erasure_export *x)
          (r->earlier_peers || (r->purged_ms && r->recorded_lsn <= x->start_lsn));
 }
 
-/* A cluster that goes back to older data can lose a link. It then treats the link's keys as its own, although the
- * puller still has them. Returns true if the erasure may cover such keys. A record lets its reader test guesses of the
- * key, so the puller gets it only if the erasure may be newer than their common history, or than their first meeting.
- */
+/* A cluster that goes back to data from before a link no longer knows that the link's keys are linked. Its erasures of
+ * them are then not marked as linked, although the puller still has the keys. Returns true for such an erasure.
+ *
+ * A record lets its reader test guesses of the key. So an erasure qualifies only if the puller already knew this
+ * cluster at the time of the request, or if it was recorded after the point where their histories may have diverged. */
 static bool covers_lost_link(const struct erasure *r, const struct merge_state *s, const struct erasure_export *x,
                              const struct merge_rows *puller_progress) {
   const struct merge_prefixes p = x->prefixes;

@@ -208,13 +208,17 @@ static bool lacks(const struct merge_state *s, const struct merge_row *r) {
 
 /* The progress alone is not enough, because a puller's row can reach beyond the last write of an origin. The epochs are
  * not enough either, because a link in the other direction brings lost writes back. */
+bool merge_is_lost_write(dw_engine *e, const struct merge_state *s, struct merge_origin origin, dw_lsn lsn) {
+  return origin.cluster == s->cluster && lsn > engine_epoch_end(e, origin.id);
+}
+
 int merge_filter_has_lost_writes(dw_engine *e, const struct merge_filter *f, bool *found) {
   struct merge_state s = {0};
   const int rc = merge_state_read_applied(e, &s);
   *found = false;
   EACH_ROW(r, &f->rows, ROW_SEEN) {
-    if (r->origin.cluster != s.cluster || (r->holder != f->origin.cluster && r->holder != EVERY_CLUSTER)) continue;
-    *found = *found || (lacks(&s, r) && r->number > engine_epoch_end(e, r->origin.id));
+    if (r->holder != f->origin.cluster && r->holder != EVERY_CLUSTER) continue;
+    *found = *found || (merge_is_lost_write(e, &s, r->origin, r->number) && lacks(&s, r));
   }
   merge_state_free(&s);
   return rc;

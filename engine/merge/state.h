@@ -211,6 +211,8 @@ int merge_learn_forgotten(struct merge *, struct write_view *, const struct merg
 /* Removes the ROW_SEEN rows of the clusters that all others have forgotten, so that nothing waits for them. */
 void merge_remove_forgotten(struct merge_state *, bool *changed);
 bool merge_is_forgotten(const struct merge_state *, uint64_t cluster);
+/* Returns true for a write of this cluster that its log has lost in a failover or a rollback. */
+bool merge_is_lost_write(dw_engine *, const struct merge_state *, struct merge_origin, dw_lsn);
 /* Returns the cluster's heir once all clusters that link keys of the prefix have named it, and otherwise 0. */
 uint64_t merge_agreed_heir(const struct merge_state *, uint64_t cluster, struct slice prefix);
 /* Returns true if this cluster may take the other cluster's share of the key. */
