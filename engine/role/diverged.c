@@ -116,7 +116,7 @@ int diverged_open(struct env *env, const char *path, struct diverged_header *h, 
   f->env = env;
   int n = snprintf(f->path, sizeof f->path, "%s", path);
   int rc = n > 0 && (size_t)n < sizeof f->path ? read_header(f) : dw_fail(DW_INVALID, "path too long: %s", path);
-  if (rc == DW_CORRUPT) { /* see open_replacement */
+  if (rc == DW_CORRUPT && f->file) { /* see open_replacement */
     env->ops->close(f->file);
     f->file = NULL;
     rc = read_header(f);

@@ -11,11 +11,16 @@
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/error_reply.h"
-#include "wal/base/hash.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 60000u
 #define REPLY_BYTES (ERASED_KEYS_MAX * 128u)
+
+static int cannot_ask(const struct erased_keys *x) {
+  const struct buf *text = &x->reply->text;
+  return dw_fail(DW_INVALID, "cannot ask %s which keys are erased: %.*s", x->address,
+                 text->len < 300 ? (int)text->len : 300, (const char *)text->data);
+}
 
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct erased_keys *x = arg;
@@ -24,9 +29,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   const enum error_reason reason = error_reply_parse(reply->text.data, reply->text.len).reason;
   x->older_release = reason == REASON_UNKNOWN_COMMAND;
   x->denied = reason == REASON_PERMISSION_DENIED;
-  if (x->older_release || x->denied) return DW_OK;
-  return dw_fail(DW_INVALID, "cannot ask %s which keys are erased: %.*s", x->address,
-                 reply->text.len < 300 ? (int)reply->text.len : 300, (const char *)reply->text.data);
+  return x->older_release || x->denied ? DW_OK : cannot_ask(x);
 }
 
 static int exchange(struct erased_keys *x, size_t argc, const void *const *argv, const size_t *argl) {
@@ -62,11 +65,19 @@ static int check_older_release(struct erased_keys *x) {
   return DW_OK;
 }
 
+static int ask_for_any_erasure(struct erased_keys *x) {
+  return exchange(x, 1, (const void *[]){"DW.ERASED"}, (size_t[]){strlen("DW.ERASED")});
+}
+
+static bool has_no_erasure(const struct erased_keys *x) {
+  return x->reply->text.len == 1 && x->reply->text.data[0] == '0';
+}
+
 /* Succeeds if the cluster has no erasure, so that the answers do not matter. */
 static int check_denied(struct erased_keys *x) {
-  const int rc = exchange(x, 1, (const void *[]){"DW.ERASED"}, (size_t[]){strlen("DW.ERASED")});
+  const int rc = ask_for_any_erasure(x);
   if (rc || x->reply->has_error) return rc ? rc : check_older_release(x);
-  return x->reply->text.len == 1 && x->reply->text.data[0] == '0' ? DW_OK : refuse(x);
+  return has_no_erasure(x) ? DW_OK : refuse(x);
 }
 
 static bool parse_answers(const struct resp_reader *reply, size_t count, struct last_erasure *answers) {
@@ -81,46 +92,67 @@ static bool parse_answers(const struct resp_reader *reply, size_t count, struct 
   return true;
 }
 
-static int request(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
+/* Leaves the mark empty if the primary is too old or denies it. */
+static int fetch_mark(struct erased_keys *x) {
+  const int rc = exchange(x, 1, (const void *[]){"DW.ERASUREMARK"}, (size_t[]){strlen("DW.ERASUREMARK")});
+  if (rc) return rc;
+  const struct buf *text = &x->reply->text;
+  const int length = x->reply->has_error ? 0 : (int)text->len;
+  snprintf(x->mark, sizeof x->mark, "%.*s", length, length ? (const char *)text->data : "");
+  const enum error_reason reason = length ? REASON_NONE : error_reply_parse(text->data, text->len).reason;
+  return length || reason == REASON_UNKNOWN_COMMAND || reason == REASON_PERMISSION_DENIED ? DW_OK : cannot_ask(x);
+}
+
+int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
   const void *argv[1 + ERASED_KEYS_MAX] = {"DW.ERASED"};
   size_t argl[1 + ERASED_KEYS_MAX] = {strlen(argv[0])};
   memset(answers, 0, count * sizeof *answers);
   if (!count || x->older_release) return DW_OK;
   for (size_t i = 0; i < count; i++) argv[1 + i] = keys[i].data, argl[1 + i] = keys[i].n;
-  const int rc = exchange(x, 1 + count, argv, argl);
-  if (rc) return rc;
+  int rc = fetch_mark(x);
+  if (rc || (rc = exchange(x, 1 + count, argv, argl))) return rc;
   if (x->reply->has_error) return x->denied ? check_denied(x) : check_older_release(x);
   if (parse_answers(x->reply, count, answers)) return DW_OK;
   return dw_fail(DW_CORRUPT, "%s sent an invalid reply to DW.ERASED", x->address);
 }
 
-int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
-  int rc = request(x, keys, count, answers);
-  x->answers_hash = hash64(answers, count * sizeof *answers);
-  x->asked.len = 0;
-  for (size_t i = 0; rc == DW_OK && i < count; i++)
-    if ((rc = buf_append(&x->asked, &keys[i].n, sizeof keys[i].n)) == DW_OK)
-      rc = buf_append(&x->asked, keys[i].data, keys[i].n);
+int erased_keys_guard(struct erased_keys *x, struct slice key, struct slice command, struct buf *out) {
+  static const char name[] = "DW.UNLESSERASED";
+  char text[80], *end;
+  x->wrote_unguarded |= !x->mark[0];
+  if (!x->mark[0]) return buf_append(out, command.data, command.n);
+  const size_t argc = strtoul((const char *)command.data + 1, &end, 10);
+  const size_t header_bytes = (size_t)((const uint8_t *)end - command.data) + 2;
+  int n = snprintf(text, sizeof text, "*%zu\r\n$%zu\r\n%s\r\n$%zu\r\n", 3 + argc, strlen(name), name, key.n);
+  int rc = buf_append(out, text, (size_t)n);
+  if (rc == DW_OK) rc = buf_append(out, key.data, key.n);
+  n = snprintf(text, sizeof text, "\r\n$%zu\r\n%s\r\n", strlen(x->mark), x->mark);
+  if (rc == DW_OK) rc = buf_append(out, text, (size_t)n);
+  return rc ? rc : buf_append(out, command.data + header_bytes, command.n - header_bytes);
+}
+
+int erased_keys_guard_words(struct erased_keys *x, struct slice key, size_t argc, const void *const *argv,
+                            const size_t *argl, struct buf *out) {
+  struct buf command = {0};
+  int rc = resp_command_append(&command, argc, argv, argl);
+  if (rc == DW_OK) rc = erased_keys_guard(x, key, (struct slice){command.data, command.len}, out);
+  buf_free(&command);
   return rc;
 }
 
-int erased_keys_recheck(struct erased_keys *x) {
-  struct slice keys[ERASED_KEYS_MAX] = {0};
-  struct last_erasure answers[ERASED_KEYS_MAX];
-  size_t count = 0;
-  for (size_t at = 0, n; at < x->asked.len; at += sizeof n + n) {
-    memcpy(&n, x->asked.data + at, sizeof n);
-    keys[count++] = (struct slice){x->asked.data + at + sizeof n, n};
-  }
-  const int rc = request(x, keys, count, answers);
-  x->overtaken |= rc == DW_OK && hash64(answers, count * sizeof *answers) != x->answers_hash;
-  return rc;
+bool erased_keys_refused(const struct resp_reader *reply) {
+  static const char code[] = "ERASED ";
+  return reply->kind == '-' && reply->text.len >= strlen(code) && memcmp(reply->text.data, code, strlen(code)) == 0;
 }
 
-int erased_keys_outcome(const struct erased_keys *x) {
-  if (!x->overtaken) return DW_OK;
-  return dw_fail(DW_CONFLICT, "some keys were erased while this command was writing them, so their old values may be "
-                              "back. Repeat that erasure");
+static void warn_of_unguarded_writes(struct erased_keys *x) {
+  const struct dw_message why = dw_error_keep();
+  if (ask_for_any_erasure(x) || !has_no_erasure(x))
+    cli_wrong(x->command,
+              "warning: %s runs an older release, or denies DW.ERASUREMARK or DW.UNLESSERASED to this user. If keys "
+              "were erased while this command ran, it may have brought them back; erase them again",
+              x->address);
+  (void)dw_fail_again(DW_INVALID, &why);
 }
 
 struct listed_record {
@@ -152,8 +184,8 @@ bool erased_keys_find_record(struct erased_keys *x, const char *id, dw_point *po
 }
 
 void erased_keys_close(struct erased_keys *x) {
+  if (x->wrote_unguarded && !x->listed) warn_of_unguarded_writes(x);
   buf_free(&x->records);
-  buf_free(&x->asked);
   resp_client_close(x->client);
   x->client = NULL;
 }

@@ -6,6 +6,8 @@
 
 #define ERASED_KEYS_MAX 256u /* in one request */
 
+struct resp_reader;
+
 /* Set the first two members, and zero the rest. */
 struct erased_keys {
   const char *address, *command; /* `command` is the CLI command's name, for a warning */
@@ -14,20 +16,22 @@ struct erased_keys {
   bool older_release, denied, probing, listed;
   struct buf records; /* of the listed erasures, sorted by id */
   bool has_records;
-  struct buf asked;      /* the keys of the last request, each after its length as a size_t */
-  uint64_t answers_hash; /* of that request */
-  bool overtaken;        /* see erased_keys_recheck */
+  char mark[24]; /* from before the last request; empty if the primary gives none */
+  bool wrote_unguarded;
 };
 /* Sets one answer for each key. Fails if the user may not ask and the cluster has erasures. If the primary is too old
  * to tell, the answers are empty, and a warning is printed unless the cluster is known to have no erasures. */
 int erased_keys_ask(struct erased_keys *, const struct slice *keys, size_t count, struct last_erasure *answers);
-/* Call it after writing the keys of the last request. It asks again, and sets `overtaken` if an erasure of one of them
- * has come in between, because the write may then have followed the erasure. */
-int erased_keys_recheck(struct erased_keys *);
-/* Returns DW_CONFLICT, with the remedy as its message, if `overtaken` is set. */
-int erased_keys_outcome(const struct erased_keys *);
+/* Appends a RESP command that writes a key of the last request, in a form that the primary refuses if the key has been
+ * erased since. Returns DW_OK or DW_NO_MEMORY. */
+int erased_keys_guard(struct erased_keys *, struct slice key, struct slice command, struct buf *out);
+int erased_keys_guard_words(struct erased_keys *, struct slice key, size_t argc, const void *const *argv,
+                            const size_t *argl, struct buf *out);
+/* Returns true if the reply is such a refusal. */
+bool erased_keys_refused(const struct resp_reader *);
 /* Gets the position of an erasure's record. Returns false if the primary does not tell it to this user. */
 bool erased_keys_find_record(struct erased_keys *, const char *id, dw_point *);
+/* Prints a warning if the primary could not guard the writes and has any erasure. Keeps this thread's error. */
 void erased_keys_close(struct erased_keys *);
 
 #endif

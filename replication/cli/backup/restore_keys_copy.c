@@ -73,8 +73,10 @@ struct run {
   struct buf bytes, out;
   int (*hear)(struct run *, size_t nth, const struct resp_reader *); /* handles the replies to the pending commands */
   size_t asked, heard;
-  bool expects_errors; /* `hear` handles error replies */
-  bool renamed;
+  bool expects_errors;   /* `hear` handles error replies */
+  struct slice building; /* the key whose pieces are being written */
+  bool renamed, erased;  /* what has become of that key */
+  bool had_erased_copy;  /* a temporary key has held part of an erased collection */
   uint64_t now_ms;
   char cursor[32];
   uint64_t count[FATES];
@@ -107,6 +109,11 @@ static int ask(struct run *r, size_t argc, const void *const *argv, const size_t
 
 static int ask_about(struct run *r, const char *command, const void *key, size_t klen) {
   return ask(r, 2, (const void *[]){command, key}, (size_t[]){strlen(command), klen});
+}
+
+static int ask_to_write(struct run *r, struct slice key, size_t argc, const void *const *argv, const size_t *argl) {
+  r->asked++;
+  return erased_keys_guard_words(&r->primary, key, argc, argv, argl, &r->out);
 }
 
 /* Sends the queued commands, and passes each reply to `hear`, which may be NULL. */
@@ -184,23 +191,24 @@ static int ask_set(struct run *r, const struct item *i) {
     argv[argc] = "PXAT", argl[argc++] = 4;
     argv[argc] = deadline, argl[argc++] = (size_t)snprintf(deadline, sizeof deadline, "%llu", (ull)i->deadline_ms);
   }
-  return ask(r, argc, argv, argl);
+  return ask_to_write(r, (struct slice){key, i->klen}, argc, argv, argl);
 }
 
 static int ask_restore(struct run *r, const struct item *i) {
   char deadline[24];
   const uint8_t *key = r->bytes.data + i->at;
   const size_t n = (size_t)snprintf(deadline, sizeof deadline, "%llu", (ull)i->deadline_ms);
-  return ask(r, r->opt->only_missing ? 5 : 6,
-             (const void *[]){"RESTORE", key, deadline, key + i->klen, "ABSTTL", "REPLACE"},
-             (size_t[]){7, i->klen, n, i->vlen, 6, 7});
+  return ask_to_write(r, (struct slice){key, i->klen}, r->opt->only_missing ? 5 : 6,
+                      (const void *[]){"RESTORE", key, deadline, key + i->klen, "ABSTTL", "REPLACE"},
+                      (size_t[]){7, i->klen, n, i->vlen, 6, 7});
 }
 
 /* The written items have been moved to the front of `items`. A nil reply or BUSYKEY means that another client created
  * the key first. */
 static int hear_set(struct run *r, size_t nth, const struct resp_reader *reply) {
-  if (reply->has_error && !is_error(reply, "BUSYKEY")) return refused(r, reply);
-  r->count[reply->kind == '_' || reply->has_error ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
+  const bool erased = erased_keys_refused(reply);
+  if (reply->has_error && !erased && !is_error(reply, "BUSYKEY")) return refused(r, reply);
+  r->count[erased ? FATE_ERASED : reply->kind == '_' || reply->has_error ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
   return DW_OK;
 }
 
@@ -209,35 +217,64 @@ static int open_source(struct run *r, const struct item *i, struct collection *c
                          (struct slice){r->bytes.data + i->at, i->klen}, VALUE_BYTES);
 }
 
-static int send_piece(void *arg, const uint8_t *command, size_t n) {
-  struct run *r = arg;
-  const int rc = buf_append(&r->out, command, n);
-  r->asked++;
-  return rc || (r->asked < GROUP_KEYS && r->out.len < GROUP_BYTES) ? rc : exchange(r, NULL);
+static int hear_piece(struct run *r, size_t nth, const struct resp_reader *reply) {
+  (void)nth;
+  r->erased |= erased_keys_refused(reply);
+  r->renamed = reply->kind == '+' || number_in(reply->text.data, reply->text.len); /* the rename is the last command */
+  return reply->has_error && !r->erased ? refused(r, reply) : DW_OK;
 }
 
-static int hear_renamed(struct run *r, size_t nth, const struct resp_reader *reply) {
-  if (nth == 0) r->renamed = reply->kind == '+' || number_in(reply->text.data, reply->text.len);
+static int exchange_pieces(struct run *r) {
+  r->expects_errors = true;
+  return exchange(r, hear_piece);
+}
+
+static int send_piece(void *arg, const uint8_t *command, size_t n) {
+  struct run *r = arg;
+  if (r->erased) return DW_OK;
+  const int rc = erased_keys_guard(&r->primary, r->building, (struct slice){command, n}, &r->out);
+  r->asked++;
+  return rc || (r->asked < GROUP_KEYS && r->out.len < GROUP_BYTES) ? rc : exchange_pieces(r);
+}
+
+static int temporary_name(struct slice key, struct buf *name) {
+  const int rc = buf_append(name, key.data, key.n);
+  return rc ? rc : buf_append(name, TEMPORARY_SUFFIX, strlen(TEMPORARY_SUFFIX));
+}
+
+static int hear_erased_copy(struct run *r, size_t nth, const struct resp_reader *reply) {
+  (void)nth;
+  r->had_erased_copy |= number_in(reply->text.data, reply->text.len) != 0;
   return DW_OK;
+}
+
+/* The erasure of a single key does not cover its temporary key, which this run or an interrupted one may have left. */
+static int delete_temporary(struct run *r, struct slice key, bool erased) {
+  struct buf name = {0};
+  int rc = temporary_name(key, &name);
+  if (rc == DW_OK) rc = ask_about(r, "DEL", name.data, name.len);
+  buf_free(&name);
+  return rc ? rc : exchange(r, erased ? hear_erased_copy : NULL);
 }
 
 /* Clients never see a partial collection under the key. The temporary key has the same prefix, so the same permissions
  * cover it, and the next run replaces one that an interrupted run has left. */
 static int put_in_pieces(struct run *r, const struct item *i) {
   const char *rename = r->opt->only_missing ? "RENAMENX" : "RENAME";
+  const struct slice key = r->building = (struct slice){r->bytes.data + i->at, i->klen};
   struct buf temporary = {0};
   struct collection c;
+  r->erased = false;
   int rc = open_source(r, i, &c);
-  if (rc == DW_OK) rc = buf_append(&temporary, c.key.data, c.key.n);
-  if (rc == DW_OK) rc = buf_append(&temporary, TEMPORARY_SUFFIX, strlen(TEMPORARY_SUFFIX));
+  if (rc == DW_OK) rc = temporary_name(key, &temporary);
   if (rc == DW_OK) rc = load_collection(&c, (struct slice){temporary.data, temporary.len}, send_piece, r);
-  if (rc == DW_OK) rc = exchange(r, NULL);
-  if (rc == DW_OK)
-    rc = ask(r, 3, (const void *[]){rename, temporary.data, c.key.data},
-             (size_t[]){strlen(rename), temporary.len, c.key.n});
-  if (rc == DW_OK) rc = ask_about(r, "DEL", temporary.data, temporary.len);
-  if (rc == DW_OK) rc = exchange(r, hear_renamed);
-  if (rc == DW_OK) r->count[r->renamed ? i->fate : FATE_DIFFERS_KEPT]++;
+  if (rc == DW_OK) rc = exchange_pieces(r);
+  if (rc == DW_OK && !r->erased)
+    rc = ask_to_write(r, key, 3, (const void *[]){rename, temporary.data, key.data},
+                      (size_t[]){strlen(rename), temporary.len, key.n});
+  if (rc == DW_OK) rc = exchange_pieces(r);
+  if (rc == DW_OK) rc = delete_temporary(r, key, r->erased);
+  if (rc == DW_OK) r->count[r->erased ? FATE_ERASED : r->renamed ? i->fate : FATE_DIFFERS_KEPT]++;
   collection_close(&c);
   buf_free(&temporary);
   return rc;
@@ -262,10 +299,12 @@ static int drop_erased(struct run *r) {
     enum erasure_verdict verdict;
     rc = erasure_filter_snapshot_key(r->erasures, database_ns(r->db), keys[k], dw_snapshot_lsn(r->snapshot), false,
                                      &verdict);
-    if (verdict != DATA_KEPT || source_lacks(r, &last[k]))
-      r->count[FATE_ERASED]++;
-    else
+    if (verdict == DATA_KEPT && !source_lacks(r, &last[k])) {
       r->items[r->n++] = r->items[k];
+      continue;
+    }
+    r->count[FATE_ERASED]++;
+    if (rc == DW_OK && r->items[k].in_pieces && !r->opt->dry_run) rc = delete_temporary(r, keys[k], true);
   }
   return rc;
 }
@@ -293,7 +332,6 @@ static int put_group(struct run *r) {
     rc = (r->items[k].collection ? ask_restore : ask_set)(r, &r->items[k]);
   r->expects_errors = true;
   if (rc == DW_OK) rc = exchange(r, hear_set);
-  if (rc == DW_OK && !r->opt->dry_run) rc = erased_keys_recheck(&r->primary);
   r->n = r->bytes.len = 0;
   return rc;
 }
@@ -487,7 +525,10 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
     code =
         cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
                  "%s. The restore of the keys is incomplete; run the same command again to finish it", dw_last_error());
-  if (erased_keys_outcome(&r->primary)) code = cli_fail("restore", EXIT_RUNTIME, "%s", dw_last_error());
+  if (r->had_erased_copy)
+    code = cli_fail("restore", EXIT_RUNTIME,
+                    "a large collection was erased while it was being restored. Its temporary copy is now deleted; "
+                    "repeat that erasure to remove the copy from the nodes' files too");
   if (!say_counts(r) && code == EXIT_OK)
     code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
                     opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");

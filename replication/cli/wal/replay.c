@@ -24,18 +24,17 @@
  *
  * The GET and the write are not atomic, so another client's write between them is overwritten. To be safe, check
  * with --dry-run first and stop other writers. */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 
 #include "engine/role/diverged.h"
 #include "engine/txn/counter.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
 #include "replication/cli/wal/diverged.h"
+#include "replication/cli/wal/replay_copy.h"
 #include "replication/cli/wal/replay_erased.h"
 #include "replication/cli/wal/replay_plan.h"
 #include "replication/cli/wal/wal.h"
@@ -55,6 +54,7 @@ struct group_op {
   uint64_t deadline_ms, deadline_there_ms;
   const struct lost_collection *collection; /* or NULL */
   bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
+  bool erased;            /* it has refused one, because the key was erased during the replay */
   bool adds;              /* the value is an increment */
   bool linked;            /* a link may bring that increment back */
   size_t key, val;        /* offsets in replay.bytes */
@@ -90,7 +90,7 @@ struct replay {
   uint8_t ns;         /* namespace of the selected database */
   uint64_t now_ms;    /* by the primary's clock */
   struct question questions[4 * GROUP_OPS + 1];
-  struct buf bytes;
+  struct buf bytes, guarded;
   struct group_op op[GROUP_OPS];
   size_t n, answered, expected;
   struct group_op *writing; /* the collection whose commands are being sent */
@@ -242,10 +242,23 @@ static bool is_older_release(const struct resp_reader *reply) {
          strstr(error, "number of arguments");
 }
 
+/* The erasure has also deleted what the replay had written to the key before. */
+static void report_erased(struct replay *r, struct group_op *op) {
+  if (op->erased) return;
+  op->erased = true;
+  r->written -= op->counted;
+  r->left++;
+  printf("skipped a key that has just been erased\n");
+}
+
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
   if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
   const struct question *q = &r->questions[r->answered++];
+  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) && erased_keys_refused(reply)) {
+    report_erased(r, q->op);
+    return DW_OK;
+  }
   if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
     return DW_OK; /* an older release without key expiry */
   if (reply->kind == '-' && (q->what == ASKED_CONFIRMED || q->what == ASKED_RECORD) && is_older_release(reply)) {
@@ -310,6 +323,22 @@ static int look(struct replay *r, struct group_op *op) {
   return rc ? rc : ask(r, (struct question){ASKED_VALUE, op}, 2, (const void *[]){"GET", key}, (size_t[]){3, op->klen});
 }
 
+static struct slice key_of(const struct replay *r, const struct group_op *op) {
+  return (struct slice){r->bytes.data + op->key, op->klen};
+}
+
+static int queue_guarded(struct replay *r, struct question q) {
+  r->questions[r->expected++] = q;
+  const int rc = resp_client_queue(r->client, r->guarded.data, r->guarded.len);
+  r->guarded.len = 0;
+  return rc;
+}
+
+static int ask_to_write(struct replay *r, struct question q, size_t argc, const void *const *argv, const size_t *argl) {
+  const int rc = erased_keys_guard_words(&r->erased, key_of(r, q.op), argc, argv, argl, &r->guarded);
+  return rc ? rc : queue_guarded(r, q);
+}
+
 /* An existing counter keeps its own expiry time. */
 static int write_again(struct replay *r, struct group_op *op) {
   char until[24];
@@ -319,10 +348,10 @@ static int write_again(struct replay *r, struct group_op *op) {
   const size_t argl[] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
   const size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
   int rc = select_database(r, op->ns);
-  if (rc == DW_OK) rc = ask(r, (struct question){ASKED_WRITE, op}, argc, argv, argl);
+  if (rc == DW_OK) rc = ask_to_write(r, (struct question){ASKED_WRITE, op}, argc, argv, argl);
   if (rc || !op->adds || !op->deadline_ms || op->there) return rc;
-  return ask(r, (struct question){ASKED_ELSE, op}, 3, (const void *[]){"PEXPIREAT", argv[1], until},
-             (size_t[]){9, argl[1], argl[4]});
+  return ask_to_write(r, (struct question){ASKED_WRITE, op}, 3, (const void *[]){"PEXPIREAT", argv[1], until},
+                      (size_t[]){9, argl[1], argl[4]});
 }
 
 static int await(struct replay *r) {
@@ -334,17 +363,15 @@ static int await(struct replay *r) {
 
 static int send_command(void *arg, bool may_fail, const uint8_t *command, size_t n) {
   struct replay *r = arg;
-  const int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? await(r) : DW_OK;
-  if (rc) return rc;
-  r->questions[r->expected++] = (struct question){may_fail ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, r->writing};
-  return resp_client_queue(r->client, command, n);
+  int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? await(r) : DW_OK;
+  if (rc == DW_OK) rc = erased_keys_guard(&r->erased, key_of(r, r->writing), (struct slice){command, n}, &r->guarded);
+  return rc ? rc : queue_guarded(r, (struct question){may_fail ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, r->writing});
 }
 
 static int write_collection(struct replay *r, struct group_op *op) {
-  const struct slice key = {r->bytes.data + op->key, op->klen};
   const int rc = select_database(r, op->ns);
   r->writing = op;
-  return rc ? rc : lost_collection_write(op->collection, key, op->there, send_command, r);
+  return rc ? rc : lost_collection_write(op->collection, key_of(r, op), op->there, send_command, r);
 }
 
 /* The plan leaves out only what was erased before the replay began. */
@@ -352,7 +379,7 @@ static int drop_erased(struct replay *r) {
   struct slice keys[GROUP_OPS] = {0};
   struct last_erasure last[GROUP_OPS];
   const size_t n = r->n;
-  for (size_t i = 0; i < n; i++) keys[i] = (struct slice){r->bytes.data + r->op[i].key, r->op[i].klen};
+  for (size_t i = 0; i < n; i++) keys[i] = key_of(r, &r->op[i]);
   const int rc = erased_keys_ask(&r->erased, keys, n, last);
   r->n = 0;
   for (size_t i = 0; rc == DW_OK && i < n; i++) {
@@ -374,7 +401,6 @@ static int flush(struct replay *r) {
   for (size_t i = 0; rc == DW_OK && i < r->n; i++)
     if (r->op[i].write && !r->dry_run) rc = (r->op[i].collection ? write_collection : write_again)(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
-  if (rc == DW_OK && !r->dry_run) rc = erased_keys_recheck(&r->erased);
   r->n = 0;
   r->bytes.len = 0;
   return rc;
@@ -459,13 +485,14 @@ static int replay_file(const char *file, const char *to, bool dry_run, bool only
     if (r->older_release)
       printf("warning: the primary runs an older release that cannot record this file's idempotency tokens, so a write "
              "or confirmation that a client retries may be applied twice\n");
-    if (r->erased.overtaken && rc) printf("warning: %s\n", dw_last_error());
-    if (r->erased.overtaken) rc = erased_keys_outcome(&r->erased);
     erased_keys_close(&r->erased);
     resp_client_close(r->client);
     buf_free(&r->bytes);
+    buf_free(&r->guarded);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
            dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
+    if (names.erased.len)
+      printf("%zu commits were skipped because they name erased keys\n", names.erased.len / sizeof(dw_lsn));
     if (r->incomplete)
       printf("%llu collections have changes that cannot be replayed; `dabbawal diverged show` lists their commands\n",
              (ull)r->incomplete);
@@ -478,41 +505,10 @@ static int replay_file(const char *file, const char *to, bool dry_run, bool only
   return rc;
 }
 
-static int write_all(FILE *out, const void *bytes, size_t n) {
-  return fwrite(bytes, 1, n, out) == n && fflush(out) == 0 ? DW_OK : dw_fail_nomem(n);
-}
-
-static int copy_file(const char *file, FILE *out) {
-  uint8_t head[DIVERGED_HEADER_BYTES];
-  struct diverged_header h;
-  struct diverged_file *f;
-  struct wal_block *b;
-  int rc = diverged_open(env_posix(), file, &h, &f);
-  if (rc) return rc;
-  diverged_header_encode(&h, head);
-  struct hash128 chain = h.from.chain;
-  rc = write_all(out, head, sizeof head);
-  while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
-    rc = write_all(out, b->bytes, block_total_bytes(&b->h));
-    chain = b->h.chain;
-    wal_block_unref(b);
-  }
-  diverged_close(f);
-  if (rc != DW_NOT_FOUND) return rc;
-  if (hash128_eq(&chain, &h.end.chain)) return DW_OK;
-  return dw_fail(DW_STALE, "its node has just rewritten %s; nothing was replayed, so run the command again", file);
-}
-
-/* The plan refers to operations by their place in the file, so all passes must read the same bytes. An erasure can
- * rewrite the file at any time, so they read a copy in memory. */
 int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing) {
-  char path[40];
-  const int fd = memfd_create("diverged", MFD_CLOEXEC);
-  FILE *copy = fd < 0 ? NULL : fdopen(fd, "w");
-  if (!copy) return dw_fail(DW_IO, "cannot copy %s into memory: %s", file, strerror(errno));
-  snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
-  int rc = copy_file(file, copy);
-  if (rc == DW_OK) rc = replay_file(path, to, dry_run, only_missing);
-  (void)fclose(copy);
+  struct replay_copy copy;
+  int rc = replay_copy_open(env_posix(), file, &copy);
+  if (rc == DW_OK) rc = replay_file(copy.path, to, dry_run, only_missing);
+  replay_copy_close(&copy);
   return rc;
 }

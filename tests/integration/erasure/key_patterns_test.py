@@ -43,7 +43,8 @@ NO_KEYS = """
     client|unblock cluster command|count command|docs command|getkeys command|getkeysandflags command|info command|list config|get
     config|resetstat config|rewrite config|set discard dw.anchors dw.booked dw.bulk dw.cluster|set dw.config|reload dw.config|reset
     dw.config|set dw.config|show dw.declarecopy dw.drill|end dw.drill|isolate dw.drill|restore dw.drill|start dw.drill|verdict
-    dw.erase|status dw.feed|ack dw.feed|close dw.feed|create dw.feed|remove dw.follow dw.forget dw.goon dw.group dw.hold dw.keys dw.lsn
+    dw.erase|status dw.erasuremark dw.feed|ack dw.feed|close dw.feed|create dw.feed|remove
+    dw.follow dw.forget dw.goon dw.group dw.hold dw.keys dw.lsn
     dw.member|add dw.member|list dw.member|remove dw.member|set dw.merge|name dw.mode dw.outcome dw.promote dw.read dw.readpoint
     dw.rejoin dw.repeating dw.replayed dw.residency|check dw.residency|forget dw.routed dw.token dw.upgrade dw.wait echo hello
     latency|doctor latency|graph latency|histogram latency|history latency|latest latency|reset memory|malloc-stats memory|purge

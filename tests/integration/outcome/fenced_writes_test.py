@@ -26,7 +26,7 @@ KEY_WRITES = f"""
     INCR @s|DECR @s|INCRBY @s 2|DECRBY @s 2|INCRBYFLOAT @s 0.5|DEL @s|UNLINK @s|RENAME @s @n|RENAMENX @s @n|COPY @s @n|MOVE @s 1
     EXPIRE @s 8000|PEXPIRE @s 8000000|EXPIREAT @s {LATER_S}|PEXPIREAT @s {LATER_MS}|PERSIST @s|GETEX @s PERSIST|RESTORE @n 0 $dump
     EVAL {SCRIPT} 1 @n|EVALSHA $script 1 @n|MULTI; SET @n v; INCR @s; EXEC|DW.ONCE $token INCR @s|DW.REPLAYED $token|DW.OUTCOME $token
-    SETBIT @s 20 1|BITOP NOT @n @s|BITFIELD @s SET u8 8 5
+    SETBIT @s 20 1|BITOP NOT @n @s|BITFIELD @s SET u8 8 5|DW.UNLESSERASED @s $mark INCR @s
     HSET @h g 1|HMSET @h g 1|HSETNX @h g 1|HINCRBY @h f 1|HINCRBYFLOAT @h f 0.5|HDEL @h f
     SADD @S c|SMOVE @S @n a|SPOP @S|SINTERSTORE @n @S|SUNIONSTORE @n @S|SDIFFSTORE @n @S|SREM @S a
     LPUSH @l a|RPUSH @l a|LPUSHX @l a|RPUSHX @l a|LSET @l 0 a|LTRIM @l 0 0|LINSERT @l BEFORE 2 a|LREM @l 1 1|LPOP @l|RPOP @l|SORT @l STORE @n
@@ -56,7 +56,7 @@ UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does th
 
 # These commands write nothing to the log for which they wait. Every other DW and ACL command needs a sample above.
 NO_COMMIT = re.compile(r"""dw\.(lsn|routed|group|read|readpoint|mode|bulk|status|checksum|booked|wait|token|prepared|promote|follow|forget|rejoin|diverged
-    |anchors|backup|declarecopy|hold|compliance|digest|erased|shares|config\|.*|drill\|.*)|acl\|(whoami|users|getuser|cat|log)
+    |anchors|backup|declarecopy|hold|compliance|digest|erased|erasuremark|shares|config\|.*|drill\|.*)|acl\|(whoami|users|getuser|cat|log)
     |.*\|(list|show|status|reads|check|open|read|close|consumers|pull|help)""", re.VERBOSE)
 
 
@@ -110,7 +110,7 @@ class Cluster:
             self.call("DW.COMMIT", token)
         makers = {"$prepared": self.prepare, "$dump": lambda: self.call("DUMP", "ready"), "$unused": lambda: self.unused,
                   "$script": lambda: self.call("SCRIPT", "LOAD", SCRIPT), "$cluster": lambda: self.primary.status()["cluster_id"],
-                  "$conflict": self.conflict, "$position": self.position}
+                  "$conflict": self.conflict, "$position": self.position, "$mark": lambda: self.call("DW.ERASUREMARK")}
         return token or makers[word]()
 
     def conflict(self):

@@ -1,7 +1,11 @@
-/* DW.ERASED, with which the tools that copy old data into a cluster ask its erasure filter. */
+/* The commands for the tools that copy old data into a cluster. A tool gets a mark with DW.ERASUREMARK, asks DW.ERASED
+ * about a group of keys, and writes the others with DW.UNLESSERASED, which catches the erasures since the mark. */
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/interface/filter.h"
+#include "engine/erasure/recent.h"
 #include "replication/server/resp/admin/runner.h"
+#include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/exec/writes/format_upgrade.h"
 
 static int look_up(struct admin_call *call) {
   struct erasure_filter *filter;
@@ -24,9 +28,60 @@ static int look_up(struct admin_call *call) {
 }
 ADMIN_COMMAND(cmd_dw_erased) = {.run = look_up};
 
+static int check_permission(struct admin_call *call) {
+  if (auth_may_run(call->c, "dw.unlesserased")) return DW_OK;
+  conn_error(call->c, "NOPERM this user may not run DW.UNLESSERASED, which the mark is for");
+  return ADMIN_REPLIED;
+}
+
+static int get_mark(struct admin_call *call) {
+  dw_lsn mark;
+  const int rc = erasures_mark(call->e, &mark);
+  return rc ? rc : resp_int(&call->reply, (long long)mark);
+}
+ADMIN_COMMAND(cmd_dw_erasuremark) = {.parse = check_permission, .run = get_mark};
+
+static struct cmd guarded_command(const struct cmd *cmd) {
+  return (struct cmd){cmd->argc - 3, cmd->argv + 3, cmd->argl + 3};
+}
+
+static bool can_guard(const struct cmd *cmd, const struct cmd_spec *spec) {
+  return spec && arity_fits(spec->arity, cmd->argc) && key_command_of(cmd) && spec->flags & CMD_WRITE &&
+         !(spec->flags & (CMD_SCRIPT | CMD_BAD_MULTI)) && command_keys(cmd, spec, subcommand_of(cmd, spec)).first;
+}
+
+static enum handled cmd_dw_unlesserased(struct conn *c, const struct cmd *cmd) {
+  const struct cmd inner = guarded_command(cmd);
+  const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
+  uint64_t mark;
+  if (!cmd_number(cmd, 2, 0, INT64_MAX, &mark)) return conn_error(c, NOT_AN_INTEGER);
+  if (!can_guard(&inner, spec))
+    return conn_error(c, "ERR DW.UNLESSERASED needs a complete command that writes named keys and is not a script");
+  if (!auth_permits(c, &inner, spec)) return HANDLED;
+  const enum upgrade_need need = format_upgrade_need(c, &inner);
+  return need ? format_upgrade_await(c, need) : run_write_command(c, cmd);
+}
+
+/* The handler checks the inner command, and a script would bypass it. */
+static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
+  const struct cmd inner = guarded_command(cmd);
+  uint64_t mark = 0;
+  bool erased;
+  if (e->script) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
+  e->needs_log_order = !e->log;
+  if (!e->log) return dw_fail(DW_INVALID, "DW.UNLESSERASED must run in log order");
+  (void)cmd_number(cmd, 2, 0, INT64_MAX, &mark);
+  const int rc = recent_erasures_check(e->log, mark, (struct slice){cmd->argv[1], cmd->argl[1]}, &erased);
+  if (rc) return rc;
+  return erased ? resp_error(e->reply, "ERASED nothing was written, because the key has been erased")
+                : key_command_of(&inner)(e, &inner);
+}
+
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.erased", -1, CMD_BAD_MULTI | CMD_SECRET, PERM_READ, cmd_dw_erased, NULL, ALL_KEYS, "dabbawal", "[key ...]", "Used by `dabbawal restore --keys` and `dabbawal diverged replay` to leave out erased keys. Returns a pair for each key: the id of the last erasure that covers it, and when that was recorded, in ms since the Unix epoch. Without such an erasure, the pair is an empty string and 0. Without keys, every user may run it, and it returns 1 if the node has any erasure, or else 0.", "Not in Redis."),
+    COMMAND("dw.erasuremark", 1, CMD_BAD_MULTI, PERM_READ, cmd_dw_erasuremark, NULL, NO_KEY, "dabbawal", "", "Returns a mark for `DW.UNLESSERASED`, and needs the permission for that command too. Call it before `DW.ERASED`.", "Not in Redis."),
+    COMMAND("dw.unlesserased", -4, CMD_WRITES | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, ONE_KEY, "dabbawal", "key mark command [arg [arg ...]]", "Runs a write command, without blocking, unless an erasure has covered the key since `DW.ERASUREMARK` returned the mark. The error is then `ERASED`. It is `STALE` if the primary cannot tell: after more than about 1,000 erasures, or if an erasure has changed both after the mark and before a restart or failover.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(erased_keys_commands, specs);
