@@ -255,8 +255,8 @@ int dw_erasure_kept_keys(dw_engine *e, const char *id, uint64_t *count) {
 #define LATE_DELETES_BYTES (1u << 20) /* in the record's commit; more take another pass */
 
 struct request {
-  struct cleanup deletes; /* must be first */
-  struct slice name;
+  struct cleanup deletes;      /* must be first */
+  struct slice name, scanning; /* the second is the prefix of the current scan */
   bool prefix;
   bool unprotected;             /* an unknown peer can be promoted without the record */
   struct awaited_commit commit; /* of the record; its LSN is 0 unless it was logged */
@@ -265,10 +265,16 @@ struct request {
   struct erasure record;
 };
 
+static bool covers(const struct request *q, struct slice key) {
+  const size_t n = q->prefix ? least(key.n, q->name.n) : erasure_owner_length(key.data, key.n);
+  return slice_equal(key, q->name) || slice_equal((struct slice){key.data, n}, q->name);
+}
+
+/* For a single key, only the first key of a scan can match. */
 static int visit_key(void *arg, struct slice key, struct slice value) {
   struct request *q = arg;
   (void)value;
-  if (!q->prefix && key.n > q->name.n) return DW_NOT_FOUND;
+  if (!q->prefix && key.n > q->scanning.n) return DW_NOT_FOUND;
   q->record.keys += !q->passes;
   return cleanup_queue(&q->deletes, key);
 }
@@ -280,14 +286,32 @@ static int decide_unlocked(void *arg, struct write_view *v, dw_batch *out) {
   return write_view_await_key(v, q->name.data, q->name.n, q->prefix);
 }
 
+static int delete_in_all_databases(struct request *q, struct slice name) {
+  struct cleanup *c = &q->deletes;
+  int rc = DW_OK;
+  q->scanning = name;
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
+    c->ns = database_ns(db);
+    if ((rc = cleanup_scan(c, name, visit_key)) == DW_NOT_FOUND) rc = cleanup_flush(c);
+  }
+  return rc;
+}
+
+static int delete_restore_copies(struct request *q) {
+  struct buf name = {0};
+  int rc = buf_append(&name, q->name.data, q->name.n);
+  if (rc == DW_OK) rc = buf_append(&name, RESTORE_SUFFIX, strlen(RESTORE_SUFFIX));
+  if (rc == DW_OK && name.len <= DW_MAX_KEY_BYTES) rc = delete_in_all_databases(q, (struct slice){name.data, name.len});
+  buf_free(&name);
+  return rc;
+}
+
 /* These are ordinary deletes, so merge rules, policies, feeds and client caches treat them as such. */
 static int delete_keys(struct request *q) {
   struct cleanup *c = &q->deletes;
   int rc = dw_snapshot_create(c->e, &(dw_read_options){.consistency = DW_STRONG}, &c->snapshot);
-  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
-    c->ns = database_ns(db);
-    if ((rc = cleanup_scan(c, q->name, visit_key)) == DW_NOT_FOUND) rc = cleanup_flush(c);
-  }
+  if (rc == DW_OK) rc = delete_in_all_databases(q, q->name);
+  if (rc == DW_OK && !q->prefix) rc = delete_restore_copies(q);
   q->scanned = dw_snapshot_point(c->snapshot);
   q->passes++;
   dw_snapshot_destroy(c->snapshot);
@@ -311,9 +335,8 @@ static int see_nothing(void *arg, const struct value_head *head, const char *val
 /* Returns true if the commit is full. */
 static bool delete_late_key(void *arg, const struct logged_op *op) {
   struct late_keys *l = arg;
-  const struct slice key = {op->key + 1, op->klen - 1}, name = l->q->name;
-  if (l->rc || op->to || !ns_is_database(op->key[0])) return false;
-  if (!slice_equal((struct slice){key.data, l->q->prefix ? least(key.n, name.n) : key.n}, name)) return false;
+  const struct slice key = {op->key + 1, op->klen - 1};
+  if (l->rc || op->to || !ns_is_database(op->key[0]) || !covers(l->q, key)) return false;
   const int rc = write_view_get_any(l->v, op->key[0], key.data, key.n, see_nothing, NULL);
   if (rc != DW_NOT_FOUND) l->rc = rc ? rc : batch_delete_in(l->out, op->key[0], key.data, key.n);
   return !l->rc && l->out->body.len > LATE_DELETES_BYTES;

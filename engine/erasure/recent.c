@@ -3,7 +3,6 @@
 
 #include "engine/erasure/internal.h"
 #include "wal/base/minmax.h"
-#include "wal/base/status.h"
 
 static struct recent_erasures *recent_of(const struct write_view *v) {
   return &erasures_of(write_view_engine(v))->recent;
@@ -27,9 +26,6 @@ static int load_since(struct write_view *v, dw_lsn mark, struct erasure_set *set
   struct erasure r;
   bool closed;
   int rc = DW_OK;
-  if (recent->epoch != write_view_epoch(v) || mark < recent->since_lsn)
-    return dw_fail(DW_STALE, "nothing was written, because this primary cannot tell which keys have been erased since "
-                             "the write was prepared");
   for (size_t i = 0; rc == DW_OK && i < least(recent->added, (size_t)RECENT_ERASURES_MAX); i++) {
     if (recent->at[i].lsn <= mark) continue;
     rc = erasure_get(&(struct keyspace){.log = v}, &recent->at[i].id, &r, &closed);
@@ -38,16 +34,22 @@ static int load_since(struct write_view *v, dw_lsn mark, struct erasure_set *set
   return rc;
 }
 
-int recent_erasures_check(struct write_view *v, dw_lsn mark, struct slice key, bool *erased) {
+int recent_erasures_check(struct write_view *v, dw_point mark, struct slice key, enum recent_verdict *verdict) {
+  const struct recent_erasures *recent = recent_of(v);
   struct erasure_summary s;
   struct erasure_set set = {0};
   struct erasure *found = NULL;
-  *erased = false;
+  *verdict = NOT_ERASED_SINCE;
   int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
-  if (rc || s.changed_lsn == mark) return rc;
-  rc = load_since(v, mark, &set);
+  if (rc || s.changed_lsn == mark.lsn) return rc;
+  if (mark.epoch != write_view_epoch(v) || mark.epoch != recent->epoch || mark.lsn < recent->since_lsn ||
+      mark.lsn > s.changed_lsn) {
+    *verdict = MARK_TOO_OLD;
+    return DW_OK;
+  }
+  rc = load_since(v, mark.lsn, &set);
   if (rc == DW_OK) rc = erasure_set_match(&set, key.data, key.n, &found);
   buf_free(&set.bytes);
-  *erased = found != NULL;
+  if (found) *verdict = ERASED_SINCE;
   return rc;
 }

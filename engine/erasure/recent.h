@@ -24,8 +24,12 @@ struct recent_erasures {
  * record covers no further keys. */
 void recent_erasures_note(struct write_view *, dw_lsn changed_lsn, const struct hash128 *id);
 
-/* Sets *erased if an erasure has covered the key since erasures_mark returned `mark`. Returns
- * DW_STALE if it cannot tell, because there were too many erasures or another epoch has recorded one. */
-int recent_erasures_check(struct write_view *, dw_lsn mark, struct slice key, bool *erased);
+enum recent_verdict {
+  NOT_ERASED_SINCE,
+  ERASED_SINCE,
+  MARK_TOO_OLD /* the ring does not reach back to it; all later checks with this mark say the same */
+};
+/* Finds out whether an erasure has covered the key since erasures_mark returned `mark`. */
+int recent_erasures_check(struct write_view *, dw_point mark, struct slice key, enum recent_verdict *);
 
 #endif

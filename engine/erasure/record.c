@@ -244,22 +244,45 @@ static size_t upper_bound(const struct erasure_set *s, size_t first, const uint8
   return low;
 }
 
+size_t erasure_owner_length(const void *key, size_t klen) {
+  const size_t n = strlen(RESTORE_SUFFIX);
+  return klen > n && memcmp((const char *)key + klen - n, RESTORE_SUFFIX, n) == 0 ? klen - n : klen;
+}
+
+struct matching {
+  struct erasure_set *set;
+  const uint8_t *key;
+  size_t klen;
+  void (*visit)(void *arg, struct erasure *);
+  void *arg;
+};
+
+/* Visits the erasures of the group at `first` whose name is the first n bytes of the key. */
+static int match_group(const struct matching *m, size_t first, size_t n) {
+  const struct erasure_set *s = m->set;
+  uint8_t digest[CIPHER_KEY_BYTES];
+  const int rc = hash_name(erasure_set_at(s, first), m->key, n, digest);
+  if (rc) return rc;
+  for (size_t end = upper_bound(s, first, digest);
+       end > first && memcmp(erasure_set_at(s, end - 1)->digest, digest, sizeof digest) == 0; end--)
+    if (in_scope(erasure_set_at(s, end - 1), m->key, m->klen)) m->visit(m->arg, erasure_set_at(s, end - 1));
+  return DW_OK;
+}
+
 int erasure_set_each_match(struct erasure_set *s, const void *key, size_t klen, void (*visit)(void *, struct erasure *),
                            void *arg) {
-  const size_t count = erasure_set_count(s);
-  uint8_t digest[CIPHER_KEY_BYTES];
+  const struct matching m = {s, key, klen, visit, arg};
+  const size_t count = erasure_set_count(s), owner_length = erasure_owner_length(key, klen);
+  int rc = DW_OK;
   if (!s->sorted && count) qsort(s->bytes.data, count, sizeof(struct erasure), compare);
   s->sorted = true;
-  for (size_t first = 0; klen && first < count; first = upper_bound(s, first, NULL)) {
-    const struct erasure *group = erasure_set_at(s, first);
-    if (group->prefix_len > klen) break;
-    const int rc = hash_name(group, key, group->prefix_len ? group->prefix_len : klen, digest);
-    if (rc) return rc;
-    for (size_t end = upper_bound(s, first, digest);
-         end > first && memcmp(erasure_set_at(s, end - 1)->digest, digest, sizeof digest) == 0; end--)
-      if (in_scope(erasure_set_at(s, end - 1), key, klen)) visit(arg, erasure_set_at(s, end - 1));
+  for (size_t first = 0; rc == DW_OK && klen && first < count; first = upper_bound(s, first, NULL)) {
+    const size_t prefix_len = erasure_set_at(s, first)->prefix_len;
+    if (prefix_len > klen) break;
+    rc = match_group(&m, first, prefix_len ? prefix_len : klen);
+    if (rc == DW_OK && !prefix_len && owner_length < klen) rc = match_group(&m, first, owner_length);
   }
-  return DW_OK;
+  return rc;
 }
 
 static void keep_latest(void *arg, struct erasure *r) {

@@ -85,6 +85,11 @@ bool erasure_is_repeated_by(const struct erasure *, const struct erasure *later)
 /* Sets the digest and prefix_len from the secret. Errors: those of cipher_load. */
 int erasure_set_name(struct erasure *, const void *name, size_t n, bool prefix);
 
+/* A restore builds a large collection under its key with this suffix. The erasure of a key covers that copy too. */
+#define RESTORE_SUFFIX ":dabbawal-restore"
+/* Returns the length of the key without that suffix, or klen if it has none. */
+size_t erasure_owner_length(const void *key, size_t klen);
+
 /* A list of erasures. Zero-initialize it, and release it with buf_free. */
 struct erasure_set {
   struct buf bytes;

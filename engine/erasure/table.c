@@ -179,9 +179,11 @@ uint64_t erasures_last_ms(dw_engine *e) {
   return erasure_summary_applied(e, &s) ? UINT64_MAX : s.last_ms;
 }
 
-int erasures_mark(dw_engine *e, dw_lsn *mark) {
+int erasures_mark(dw_engine *e, dw_point *mark) {
+  struct engine_positions positions;
   struct erasure_summary s;
+  engine_positions(e, &positions);
   const int rc = erasure_summary_applied(e, &s);
-  *mark = s.changed_lsn;
+  *mark = (dw_point){positions.applied.epoch, s.changed_lsn};
   return rc;
 }

@@ -140,9 +140,14 @@ int erased_keys_guard_words(struct erased_keys *x, struct slice key, size_t argc
   return rc;
 }
 
-bool erased_keys_refused(const struct resp_reader *reply) {
-  static const char code[] = "ERASED ";
+static bool has_code(const struct resp_reader *reply, const char *code) {
   return reply->kind == '-' && reply->text.len >= strlen(code) && memcmp(reply->text.data, code, strlen(code)) == 0;
+}
+
+enum guard_refusal erased_keys_refusal(const struct resp_reader *reply) {
+  return has_code(reply, "ERASED ")    ? REFUSED_AS_ERASED
+         : has_code(reply, "RECHECK ") ? REFUSED_FOR_RECHECK
+                                       : NOT_REFUSED;
 }
 
 static void warn_of_unguarded_writes(struct erased_keys *x) {

@@ -16,7 +16,7 @@ struct erased_keys {
   bool older_release, denied, probing, listed;
   struct buf records; /* of the listed erasures, sorted by id */
   bool has_records;
-  char mark[24]; /* from before the last request; empty if the primary gives none */
+  char mark[48]; /* from before the last request; empty if the primary gives none */
   bool wrote_unguarded;
 };
 /* Sets one answer for each key. Fails if the user may not ask and the cluster has erasures. If the primary is too old
@@ -27,8 +27,13 @@ int erased_keys_ask(struct erased_keys *, const struct slice *keys, size_t count
 int erased_keys_guard(struct erased_keys *, struct slice key, struct slice command, struct buf *out);
 int erased_keys_guard_words(struct erased_keys *, struct slice key, size_t argc, const void *const *argv,
                             const size_t *argl, struct buf *out);
-/* Returns true if the reply is such a refusal. */
-bool erased_keys_refused(const struct resp_reader *);
+enum guard_refusal {
+  NOT_REFUSED,
+  REFUSED_AS_ERASED,
+  REFUSED_FOR_RECHECK /* so are all later writes, until the next erased_keys_ask */
+};
+enum guard_refusal erased_keys_refusal(const struct resp_reader *);
+#define GUARDED_ATTEMPTS 10u /* a tool gives up if the same writes are refused this often */
 /* Gets the position of an erasure's record. Returns false if the primary does not tell it to this user. */
 bool erased_keys_find_record(struct erased_keys *, const char *id, dw_point *);
 /* Prints a warning if the primary could not guard the writes and has any erasure. Keeps this thread's error. */

@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "engine/core/engine.h"
+#include "engine/erasure/record.h"
 #include "engine/expiry/ttl.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/erased_keys.h"
@@ -36,7 +37,6 @@
 #define COMPARED_BYTES (60u << 20) /* a larger collection is assumed to differ */
 #define ONE_WRITE_BYTES (4u << 20) /* a larger collection is written in pieces */
 #define ELEMENT_BYTES 64u          /* roughly what the log needs for an element, besides its data */
-#define TEMPORARY_SUFFIX ":dabbawal-restore"
 
 typedef unsigned long long ull;
 
@@ -73,10 +73,13 @@ struct run {
   struct buf bytes, out;
   int (*hear)(struct run *, size_t nth, const struct resp_reader *); /* handles the replies to the pending commands */
   size_t asked, heard;
-  bool expects_errors;   /* `hear` handles error replies */
-  struct slice building; /* the key whose pieces are being written */
-  bool renamed, erased;  /* what has become of that key */
-  bool had_erased_copy;  /* a temporary key has held part of an erased collection */
+  bool expects_errors; /* `hear` handles error replies */
+  struct {
+    struct buf name;
+    uint64_t count;  /* the elements that it must get */
+    bool incomplete; /* it lacks some, or the primary has refused some */
+    bool renamed;
+  } temporary; /* the key under which a large collection is being built */
   uint64_t now_ms;
   char cursor[32];
   uint64_t count[FATES];
@@ -206,7 +209,7 @@ static int ask_restore(struct run *r, const struct item *i) {
 /* The written items have been moved to the front of `items`. A nil reply or BUSYKEY means that another client created
  * the key first. */
 static int hear_set(struct run *r, size_t nth, const struct resp_reader *reply) {
-  const bool erased = erased_keys_refused(reply);
+  const bool erased = erased_keys_refusal(reply) == REFUSED_AS_ERASED;
   if (reply->has_error && !erased && !is_error(reply, "BUSYKEY")) return refused(r, reply);
   r->count[erased ? FATE_ERASED : reply->kind == '_' || reply->has_error ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
   return DW_OK;
@@ -217,11 +220,22 @@ static int open_source(struct run *r, const struct item *i, struct collection *c
                          (struct slice){r->bytes.data + i->at, i->klen}, VALUE_BYTES);
 }
 
+/* Once the source has deleted the keys of an erasure, its values under them are newer than the erasure. */
+static bool source_lacks(struct run *r, const struct last_erasure *last) {
+  dw_erasure known;
+  return last->id[0] &&
+         (dw_erasure_get(r->then, last->id, &known) || (known.remote && known.state == DW_ERASURE_DELETING));
+}
+
+static struct slice temporary_key(const struct run *r) {
+  return (struct slice){r->temporary.name.data, r->temporary.name.len};
+}
+
 static int hear_piece(struct run *r, size_t nth, const struct resp_reader *reply) {
   (void)nth;
-  r->erased |= erased_keys_refused(reply);
-  r->renamed = reply->kind == '+' || number_in(reply->text.data, reply->text.len); /* the rename is the last command */
-  return reply->has_error && !r->erased ? refused(r, reply) : DW_OK;
+  r->temporary.incomplete |= erased_keys_refusal(reply) != NOT_REFUSED;
+  r->temporary.renamed = reply->kind == '+' || number_in(reply->text.data, reply->text.len); /* the rename comes last */
+  return reply->has_error && !r->temporary.incomplete ? refused(r, reply) : DW_OK;
 }
 
 static int exchange_pieces(struct run *r) {
@@ -231,60 +245,68 @@ static int exchange_pieces(struct run *r) {
 
 static int send_piece(void *arg, const uint8_t *command, size_t n) {
   struct run *r = arg;
-  if (r->erased) return DW_OK;
-  const int rc = erased_keys_guard(&r->primary, r->building, (struct slice){command, n}, &r->out);
+  if (r->temporary.incomplete) return DW_OK;
+  const int rc = erased_keys_guard(&r->primary, temporary_key(r), (struct slice){command, n}, &r->out);
   r->asked++;
   return rc || (r->asked < GROUP_KEYS && r->out.len < GROUP_BYTES) ? rc : exchange_pieces(r);
 }
 
-static int temporary_name(struct slice key, struct buf *name) {
-  const int rc = buf_append(name, key.data, key.n);
-  return rc ? rc : buf_append(name, TEMPORARY_SUFFIX, strlen(TEMPORARY_SUFFIX));
-}
-
-static int hear_erased_copy(struct run *r, size_t nth, const struct resp_reader *reply) {
+static int hear_length(struct run *r, size_t nth, const struct resp_reader *reply) {
   (void)nth;
-  r->had_erased_copy |= number_in(reply->text.data, reply->text.len) != 0;
+  r->temporary.incomplete |= !reply->has_error && number_in(reply->text.data, reply->text.len) != r->temporary.count;
   return DW_OK;
 }
 
-/* The erasure of a single key does not cover its temporary key, which this run or an interrupted one may have left. */
-static int delete_temporary(struct run *r, struct slice key, bool erased) {
-  struct buf name = {0};
-  int rc = temporary_name(key, &name);
-  if (rc == DW_OK) rc = ask_about(r, "DEL", name.data, name.len);
-  buf_free(&name);
-  return rc ? rc : exchange(r, erased ? hear_erased_copy : NULL);
+/* A flush or a failover can drop the pieces that were written first. A user who may not count them goes without this.
+ */
+static int check_length(struct run *r, const struct collection *c) {
+  static const char *const commands[] = {[VALUE_HASH] = "HLEN",
+                                         [VALUE_LIST] = "LLEN",
+                                         [VALUE_SET] = "SCARD",
+                                         [VALUE_ZSET] = "ZCARD",
+                                         [VALUE_STREAM] = "XLEN"};
+  const int rc = ask_about(r, commands[c->type], r->temporary.name.data, r->temporary.name.len);
+  r->temporary.count = c->count;
+  r->expects_errors = true;
+  return rc ? rc : exchange(r, hear_length);
+}
+
+/* Sets temporary.incomplete, and leaves the key unchanged, if a piece was refused or lost. */
+static int build_and_rename(struct run *r, struct collection *c) {
+  const char *rename = r->opt->only_missing ? "RENAMENX" : "RENAME";
+  const struct slice temporary = temporary_key(r);
+  r->temporary.incomplete = false;
+  int rc = load_collection(c, temporary, send_piece, r);
+  if (rc == DW_OK) rc = exchange_pieces(r);
+  if (rc == DW_OK) rc = check_length(r, c);
+  if (rc == DW_OK && !r->temporary.incomplete)
+    rc = ask_to_write(r, temporary, 3, (const void *[]){rename, temporary.data, c->key.data},
+                      (size_t[]){strlen(rename), temporary.n, c->key.n});
+  if (rc == DW_OK) rc = exchange_pieces(r);
+  if (rc == DW_OK) rc = ask_about(r, "DEL", temporary.data, temporary.n);
+  return rc ? rc : exchange(r, NULL);
 }
 
 /* Clients never see a partial collection under the key. The temporary key has the same prefix, so the same permissions
- * cover it, and the next run replaces one that an interrupted run has left. */
+ * cover it, and the next run replaces one that an interrupted run has left. A prefix can cover the temporary key and
+ * not the key itself, so an erasure may only make the work begin again. */
 static int put_in_pieces(struct run *r, const struct item *i) {
-  const char *rename = r->opt->only_missing ? "RENAMENX" : "RENAME";
-  const struct slice key = r->building = (struct slice){r->bytes.data + i->at, i->klen};
-  struct buf temporary = {0};
+  struct last_erasure last = {0};
   struct collection c;
-  r->erased = false;
   int rc = open_source(r, i, &c);
-  if (rc == DW_OK) rc = temporary_name(key, &temporary);
-  if (rc == DW_OK) rc = load_collection(&c, (struct slice){temporary.data, temporary.len}, send_piece, r);
-  if (rc == DW_OK) rc = exchange_pieces(r);
-  if (rc == DW_OK && !r->erased)
-    rc = ask_to_write(r, key, 3, (const void *[]){rename, temporary.data, key.data},
-                      (size_t[]){strlen(rename), temporary.len, key.n});
-  if (rc == DW_OK) rc = exchange_pieces(r);
-  if (rc == DW_OK) rc = delete_temporary(r, key, r->erased);
-  if (rc == DW_OK) r->count[r->erased ? FATE_ERASED : r->renamed ? i->fate : FATE_DIFFERS_KEPT]++;
+  r->temporary.name.len = 0;
+  if (rc == DW_OK) rc = buf_append(&r->temporary.name, c.key.data, c.key.n);
+  if (rc == DW_OK) rc = buf_append(&r->temporary.name, RESTORE_SUFFIX, strlen(RESTORE_SUFFIX));
+  for (unsigned attempt = 0; rc == DW_OK; attempt++) {
+    if ((rc = erased_keys_ask(&r->primary, &c.key, 1, &last)) || source_lacks(r, &last)) break;
+    if (attempt == GUARDED_ATTEMPTS)
+      rc = dw_fail(DW_CONFLICT, "the temporary key of a large collection keeps being erased or changed");
+    if (rc || (rc = build_and_rename(r, &c)) || !r->temporary.incomplete) break;
+  }
+  if (rc == DW_OK)
+    r->count[source_lacks(r, &last) ? FATE_ERASED : r->temporary.renamed ? i->fate : FATE_DIFFERS_KEPT]++;
   collection_close(&c);
-  buf_free(&temporary);
   return rc;
-}
-
-/* Once the source has deleted the keys of an erasure, its values under them are newer than the erasure. */
-static bool source_lacks(struct run *r, const struct last_erasure *last) {
-  dw_erasure known;
-  return last->id[0] &&
-         (dw_erasure_get(r->then, last->id, &known) || (known.remote && known.state == DW_ERASURE_DELETING));
 }
 
 /* Removes the items that the cluster has erased, or that the source's own log erases later. */
@@ -299,18 +321,18 @@ static int drop_erased(struct run *r) {
     enum erasure_verdict verdict;
     rc = erasure_filter_snapshot_key(r->erasures, database_ns(r->db), keys[k], dw_snapshot_lsn(r->snapshot), false,
                                      &verdict);
-    if (verdict == DATA_KEPT && !source_lacks(r, &last[k])) {
+    if (verdict != DATA_KEPT || source_lacks(r, &last[k]))
+      r->count[FATE_ERASED]++;
+    else
       r->items[r->n++] = r->items[k];
-      continue;
-    }
-    r->count[FATE_ERASED]++;
-    if (rc == DW_OK && r->items[k].in_pieces && !r->opt->dry_run) rc = delete_temporary(r, keys[k], true);
   }
   return rc;
 }
 
+/* The items in pieces come last, because each of them replaces the mark that the others need. */
 static int put_group(struct run *r) {
-  size_t writes = 0;
+  struct item large[GROUP_KEYS];
+  size_t writes = 0, large_count = 0;
   int rc = drop_erased(r);
   if (rc == DW_OK) rc = ask(r, 1, (const void *[]){"TIME"}, (size_t[]){4});
   for (size_t k = 0; rc == DW_OK && k < r->n; k++) {
@@ -324,7 +346,7 @@ static int put_group(struct run *r) {
     if (r->opt->dry_run || !is_written(&i))
       note(r, i.fate, r->bytes.data + i.at, i.klen);
     else if (i.in_pieces)
-      rc = put_in_pieces(r, &i);
+      large[large_count++] = i;
     else
       r->items[writes++] = i;
   }
@@ -332,6 +354,7 @@ static int put_group(struct run *r) {
     rc = (r->items[k].collection ? ask_restore : ask_set)(r, &r->items[k]);
   r->expects_errors = true;
   if (rc == DW_OK) rc = exchange(r, hear_set);
+  for (size_t k = 0; rc == DW_OK && k < large_count; k++) rc = put_in_pieces(r, &large[k]);
   r->n = r->bytes.len = 0;
   return rc;
 }
@@ -525,10 +548,6 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
     code =
         cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
                  "%s. The restore of the keys is incomplete; run the same command again to finish it", dw_last_error());
-  if (r->had_erased_copy)
-    code = cli_fail("restore", EXIT_RUNTIME,
-                    "a large collection was erased while it was being restored. Its temporary copy is now deleted; "
-                    "repeat that erasure to remove the copy from the nodes' files too");
   if (!say_counts(r) && code == EXIT_OK)
     code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
                     opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");
@@ -539,6 +558,7 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
   (void)dw_close(r->then);
   buf_free(&r->bytes);
   buf_free(&r->out);
+  buf_free(&r->temporary.name);
   free(r);
   return code;
 }

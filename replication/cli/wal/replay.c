@@ -55,6 +55,8 @@ struct group_op {
   const struct lost_collection *collection; /* or NULL */
   bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
   bool erased;            /* it has refused one, because the key was erased during the replay */
+  bool unfinished;        /* it has refused one until the key is checked again */
+  uint64_t sent, done;    /* the commands that this attempt has passed, and those that the primary has run */
   bool adds;              /* the value is an increment */
   bool linked;            /* a link may bring that increment back */
   size_t key, val;        /* offsets in replay.bytes */
@@ -251,14 +253,20 @@ static void report_erased(struct replay *r, struct group_op *op) {
   printf("skipped a key that has just been erased\n");
 }
 
+/* Returns true if the primary has refused the write because of erasures. */
+static bool note_refusal(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
+  const enum guard_refusal refusal = erased_keys_refusal(reply);
+  if (refusal == REFUSED_AS_ERASED) report_erased(r, op);
+  op->unfinished |= refusal == REFUSED_FOR_RECHECK;
+  op->done += refusal == NOT_REFUSED;
+  return refusal != NOT_REFUSED;
+}
+
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
   if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
   const struct question *q = &r->questions[r->answered++];
-  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) && erased_keys_refused(reply)) {
-    report_erased(r, q->op);
-    return DW_OK;
-  }
+  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) && note_refusal(r, q->op, reply)) return DW_OK;
   if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
     return DW_OK; /* an older release without key expiry */
   if (reply->kind == '-' && (q->what == ASKED_CONFIRMED || q->what == ASKED_RECORD) && is_older_release(reply)) {
@@ -327,9 +335,11 @@ static struct slice key_of(const struct replay *r, const struct group_op *op) {
   return (struct slice){r->bytes.data + op->key, op->klen};
 }
 
+/* Leaves out the commands that an earlier attempt has run. */
 static int queue_guarded(struct replay *r, struct question q) {
-  r->questions[r->expected++] = q;
-  const int rc = resp_client_queue(r->client, r->guarded.data, r->guarded.len);
+  const bool is_new = q.op->sent++ >= q.op->done;
+  if (is_new) r->questions[r->expected++] = q;
+  const int rc = is_new ? resp_client_queue(r->client, r->guarded.data, r->guarded.len) : DW_OK;
   r->guarded.len = 0;
   return rc;
 }
@@ -388,9 +398,27 @@ static int drop_erased(struct replay *r) {
       continue;
     }
     printf("skipped a key of the erasure %s\n", last[i].id);
+    r->written -= r->op[i].counted;
     r->left++;
   }
   return rc;
+}
+
+/* Writes the group, and keeps only the unfinished operations in it. */
+static int write_group(struct replay *r) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < r->n; i++)
+    if (r->op[i].write) rc = (r->op[i].collection ? write_collection : write_again)(r, &r->op[i]);
+  if (rc || (rc = await(r))) return rc;
+  const size_t n = r->n;
+  r->n = 0;
+  for (struct group_op *op = r->op; op < r->op + n; op++) {
+    if (!op->unfinished || op->erased) continue;
+    op->unfinished = false;
+    op->sent = 0;
+    r->op[r->n++] = *op;
+  }
+  return DW_OK;
 }
 
 static int flush(struct replay *r) {
@@ -398,9 +426,12 @@ static int flush(struct replay *r) {
   if (rc == DW_OK) rc = ask_time(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
-  for (size_t i = 0; rc == DW_OK && i < r->n; i++)
-    if (r->op[i].write && !r->dry_run) rc = (r->op[i].collection ? write_collection : write_again)(r, &r->op[i]);
-  if (rc == DW_OK) rc = await(r);
+  for (unsigned attempt = 0; rc == DW_OK && r->n && !r->dry_run; attempt++) {
+    if (attempt == GUARDED_ATTEMPTS)
+      rc = dw_fail(DW_STALE, "the primary keeps refusing the writes because of erasures");
+    if (rc == DW_OK && attempt) rc = drop_erased(r);
+    if (rc == DW_OK) rc = write_group(r);
+  }
   r->n = 0;
   r->bytes.len = 0;
   return rc;

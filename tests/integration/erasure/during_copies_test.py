@@ -20,17 +20,16 @@ KEYS = 600  # more than a command writes at once
 
 
 @contextlib.contextmanager
-def erasing_relay(node, *words, before=b"PEXPIRETIME", target=None):
-    """Yields an address for the node, or for `target`. The node erases when the client first sends `before`."""
+def relay_to(node, before, action):
+    """Yields an address for the node. The action runs when a client first sends `before`, and ends before the node gets that."""
     first = threading.Lock()
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self):
-            with socket.create_connection((HOST, (target or node).resp)) as server:
+            with socket.create_connection((HOST, node.resp)) as server:
                 while data := (ready := select.select([self.request, server], [], [])[0][0]).recv(1 << 16):
                     if before in data and first.acquire(blocking=False):
-                        erase(node, *words or ("--prefix", "customer:"))
-                        await_complete(node)
+                        action()
                     (self.request if ready is server else server).sendall(data)
 
     with socketserver.ThreadingTCPServer((HOST, 0), Relay) as relay:
@@ -39,6 +38,14 @@ def erasing_relay(node, *words, before=b"PEXPIRETIME", target=None):
             yield f"{HOST}:{relay.server_address[1]}"
         finally:
             relay.shutdown()
+
+
+def erasing_relay(node, *words, before=b"PEXPIRETIME", target=None):
+    """By default, the erasure comes after the first keys were checked, and before they are written."""
+    def action():
+        erase(node, *words or ("--prefix", "customer:"))
+        await_complete(node)
+    return relay_to(target or node, before, action)
 
 
 def write_keys(node):
@@ -51,19 +58,43 @@ def assert_outcome(node, said):
     assert node.call("MGET", *(f"other:{i}" for i in range(KEYS))) == [str(i + 1) for i in range(KEYS)]
 
 
-def a_replay_stops_writing_erased_keys(old, new):
-    """The erasure also rewrites the file."""
+def diverge(old, new, write):
+    """Returns the file with the writes that only the old primary had."""
     old.start("--node-id", 1)
     new.start("--node-id", 2, "--primary", old.listen).await_lsn("applied_lsn", old.set("shared", 1))
     new.stop()
-    write_keys(old)
+    write(old)
     old.stop()
     dabbawal("promote", new.start().resp, "--force")
     old.start("--node-id", 1, "--primary", new.listen, "--auto-rejoin")
     new.set("rejoined", 1)
     await_("the rejoin", lambda: old.ask("GET", "rejoined") == "1")
+    return next(pathlib.Path(old.dir).glob("diverged/*.blocks"))
+
+
+def a_replay_continues_where_the_primary_cannot_tell(old, new):
+    """A new epoch makes the primary forget the erasure. The list is so long that its first commands have run by then."""
+    elements = [f"{i:06}" * 1000 for i in range(4000)] + ["the last element"]
+
+    def write(node):
+        node.pipeline("INCRBY a 1", *(("RPUSH", "list", element) for element in elements), "INCRBY y 2", "INCRBY z 3")
+
+    def erase_and_forget():
+        erase(new, "z")
+        await_complete(new)
+        dabbawal("declare-copy", new.resp)
+
+    file = diverge(old, new, write)
+    with relay_to(new, b"003000" * 10, erase_and_forget) as address:
+        says(dabbawal("diverged", "replay", file, "--to", address), "3 keys written", "1 skipped")
+    assert new.call("MGET", "a", "y", "z") == ["1", "2", None] and new.call("LRANGE", "list", 0, -1) == elements
+
+
+def a_replay_stops_writing_erased_keys(old, new):
+    """The erasure also rewrites the file."""
+    file = diverge(old, new, write_keys)
     with erasing_relay(new) as address:
-        said = dabbawal("diverged", "replay", next(pathlib.Path(old.dir).glob("diverged/*.blocks")), "--to", address)
+        said = dabbawal("diverged", "replay", file, "--to", address)
     says(said, f"{KEYS} keys written", f"{KEYS + 3} skipped")
     assert_outcome(new, said)
 
@@ -92,18 +123,35 @@ def a_restore_through_the_router_stops_too(node):
     restore_during_an_erasure(node, Router(node.processes, node).start())
 
 
-def the_temporary_key_of_a_large_collection_does_not_stay(node):
-    node.start().pipeline(*(("HSET", "customer", i, "old" * 100_000) for i in range(40)))
+def copy_a_large_hash(node):
+    """Returns the command that restores it, without the address."""
+    node.start().pipeline(*(("HSET", "customer", i, f"old {i}." * 50_000) for i in range(40)))
     copy_and_flush(node)
-    words = "restore", "copy", "--keys", "", "--into"
-    with erasing_relay(node, "customer", before=b"RENAME") as address:
-        says(dabbawal(*words, address, code=1), "1 keys have been erased", "repeat that erasure")
-    assert not node.call("KEYS", "*")
+    return "restore", "copy", "--keys", "", "--into"
 
-    node.call("HSET", "customer:dabbawal-restore", "left by", "an interrupted run")
-    says(dabbawal(*words, node.resp, code=1), "repeat that erasure")
-    assert not node.call("KEYS", "*")
-    dabbawal(*words, node.resp)
+
+def an_erasure_covers_the_temporary_key_of_a_large_collection(node):
+    restore = copy_a_large_hash(node)
+
+    def erase_and_look():
+        assert node.call("KEYS", "*") == ["customer:dabbawal-restore"]
+        erase(node, "customer")
+        seen.extend([node.call("KEYS", "*"), "old 1." in dabbawal("feed", node.resp, "--no-follow", "--from", 0)])
+
+    seen = []
+    node.call("DW.FEED", "CREATE", "keeps-the-log")
+    with relay_to(node, b"RENAME", erase_and_look) as address:
+        says(dabbawal(*restore, address), "1 keys have been erased")
+    assert seen == [[], False] and not node.call("KEYS", "*"), seen
+
+
+def a_temporary_key_that_loses_elements_is_built_again(node):
+    restore = copy_a_large_hash(node)
+    for action in (lambda: erase(node, "--prefix", "customer:"), lambda: node.call("FLUSHALL")):
+        with relay_to(node, b"old 30.", action) as address:
+            says(dabbawal(*restore, address), "1 keys were missing")
+        assert node.call("KEYS", "*") == ["customer"] and node.call("HLEN", "customer") == 40
+        node.call("DEL", "customer")
 
 
 def a_user_without_the_guard_gets_a_warning(node):
@@ -126,23 +174,27 @@ def the_guard_refuses_only_keys_that_were_erased_since_its_mark(node):
         assert node.call("DW.UNLESSERASED", "earlier", mark, "SET", "earlier", value) == "OK"
         assert node.call("MGET", "customer:1", "earlier") == [None, value]
     await_complete(node, 2)
-    says(node.restart().ask("DW.UNLESSERASED", "k", mark, "SET", "k", 1), "STALE")
+    says(node.ask("DW.UNLESSERASED", "k", f"{mark}000", "SET", "k", 1), "RECHECK")
+    says(node.restart().ask("DW.UNLESSERASED", "k", mark, "SET", "k", 1), "RECHECK")
     assert node.call("DW.UNLESSERASED", "customer:1", node.call("DW.ERASUREMARK"), "INCR", "customer:1") == 1
 
 
 def the_guard_grants_no_permission(node):
     node.start()
     for inner in (("GET", "k"), ("FLUSHALL",), ("SET", "k"), ("EVAL", "return 1", 1, "k"), ("NOSUCH",), ("XGROUP", "HELP")):
-        says(node.ask("DW.UNLESSERASED", "k", 0, *inner), "needs a complete command")
+        says(node.ask("DW.UNLESSERASED", "k", "0:0", *inner), "needs a complete command")
+    for mark in ("", "1", ":", "1:x"):
+        says(node.ask("DW.UNLESSERASED", "k", mark, "SET", "k", 1), "DW.ERASUREMARK")
     add_user(node, "root")
     add_user(node, "limited", "~own:*", "+@all", "-del")
     with node.connect(login=("limited", PASSWORD)) as user:
         for key, *inner in (("own:1", "SET", "other", 1), ("other", "SET", "own:1", 1), ("own:1", "DEL", "own:1")):
-            says(user.ask("DW.UNLESSERASED", key, 0, *inner), "NOPERM")
-        says(user.ask("EVAL", "return redis.call('DW.UNLESSERASED', 'own:1', 0, 'SET', 'other', 1)", 0), "not allowed")
-        assert user.call("DW.UNLESSERASED", "own:1", 0, "SET", "own:1", 1, "EX", 100) == "OK"
+            says(user.ask("DW.UNLESSERASED", key, "0:0", *inner), "NOPERM")
+        says(user.ask("EVAL", "return redis.call('DW.UNLESSERASED', 'own:1', '0:0', 'SET', 'other', 1)", 0), "not allowed")
+        assert user.call("DW.UNLESSERASED", "own:1", "0:0", "SET", "own:1", 1, "EX", 100) == "OK"
 
 
 play(a_replay_stops_writing_erased_keys, a_restore_of_keys_stops_writing_erased_keys, a_restore_through_the_router_stops_too,
-     the_temporary_key_of_a_large_collection_does_not_stay, a_user_without_the_guard_gets_a_warning,
+     an_erasure_covers_the_temporary_key_of_a_large_collection, a_temporary_key_that_loses_elements_is_built_again,
+     a_replay_continues_where_the_primary_cannot_tell, a_user_without_the_guard_gets_a_warning,
      the_guard_refuses_only_keys_that_were_erased_since_its_mark, the_guard_grants_no_permission)

@@ -1,5 +1,8 @@
 /* The commands for the tools that copy old data into a cluster. A tool gets a mark with DW.ERASUREMARK, asks DW.ERASED
  * about a group of keys, and writes the others with DW.UNLESSERASED, which catches the erasures since the mark. */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/interface/filter.h"
 #include "engine/erasure/recent.h"
@@ -35,11 +38,22 @@ static int check_permission(struct admin_call *call) {
 }
 
 static int get_mark(struct admin_call *call) {
-  dw_lsn mark;
+  dw_point mark;
   const int rc = erasures_mark(call->e, &mark);
-  return rc ? rc : resp_int(&call->reply, (long long)mark);
+  snprintf(call->ok, sizeof call->ok, "%" PRIu64 ":%" PRIu64, mark.epoch, mark.lsn);
+  return rc;
 }
 ADMIN_COMMAND(cmd_dw_erasuremark) = {.parse = check_permission, .run = get_mark};
+
+static bool parse_mark(const struct cmd *cmd, dw_point *mark) {
+  const uint8_t *text = cmd->argv[2], *end = text + cmd->argl[2], *colon = memchr(text, ':', cmd->argl[2]);
+  long long epoch, lsn;
+  if (!colon || !whole_number(text, (size_t)(colon - text), &epoch) ||
+      !whole_number(colon + 1, (size_t)(end - colon - 1), &lsn))
+    return false;
+  *mark = (dw_point){(uint64_t)epoch, (dw_lsn)lsn};
+  return true;
+}
 
 static struct cmd guarded_command(const struct cmd *cmd) {
   return (struct cmd){cmd->argc - 3, cmd->argv + 3, cmd->argl + 3};
@@ -53,8 +67,7 @@ static bool can_guard(const struct cmd *cmd, const struct cmd_spec *spec) {
 static enum handled cmd_dw_unlesserased(struct conn *c, const struct cmd *cmd) {
   const struct cmd inner = guarded_command(cmd);
   const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
-  uint64_t mark;
-  if (!cmd_number(cmd, 2, 0, INT64_MAX, &mark)) return conn_error(c, NOT_AN_INTEGER);
+  if (!parse_mark(cmd, &(dw_point){0})) return conn_error(c, "ERR the mark must be a reply of DW.ERASUREMARK");
   if (!can_guard(&inner, spec))
     return conn_error(c, "ERR DW.UNLESSERASED needs a complete command that writes named keys and is not a script");
   if (!auth_permits(c, &inner, spec)) return HANDLED;
@@ -65,23 +78,27 @@ static enum handled cmd_dw_unlesserased(struct conn *c, const struct cmd *cmd) {
 /* The handler checks the inner command, and a script would bypass it. */
 static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
   const struct cmd inner = guarded_command(cmd);
-  uint64_t mark = 0;
-  bool erased;
+  dw_point mark = {0};
+  enum recent_verdict verdict;
   if (e->script) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
   e->needs_log_order = !e->log;
   if (!e->log) return dw_fail(DW_INVALID, "DW.UNLESSERASED must run in log order");
-  (void)cmd_number(cmd, 2, 0, INT64_MAX, &mark);
-  const int rc = recent_erasures_check(e->log, mark, (struct slice){cmd->argv[1], cmd->argl[1]}, &erased);
+  (void)parse_mark(cmd, &mark);
+  const int rc = recent_erasures_check(e->log, mark, (struct slice){cmd->argv[1], cmd->argl[1]}, &verdict);
   if (rc) return rc;
-  return erased ? resp_error(e->reply, "ERASED nothing was written, because the key has been erased")
-                : key_command_of(&inner)(e, &inner);
+  if (verdict == NOT_ERASED_SINCE) return key_command_of(&inner)(e, &inner);
+  if (verdict == ERASED_SINCE)
+    return resp_error(e->reply, "ERASED nothing was written, because the key has been erased");
+  return resp_error(
+      e->reply,
+      "RECHECK nothing was written, because this primary cannot tell which keys have been erased since the mark");
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.erased", -1, CMD_BAD_MULTI | CMD_SECRET, PERM_READ, cmd_dw_erased, NULL, ALL_KEYS, "dabbawal", "[key ...]", "Used by `dabbawal restore --keys` and `dabbawal diverged replay` to leave out erased keys. Returns a pair for each key: the id of the last erasure that covers it, and when that was recorded, in ms since the Unix epoch. Without such an erasure, the pair is an empty string and 0. Without keys, every user may run it, and it returns 1 if the node has any erasure, or else 0.", "Not in Redis."),
     COMMAND("dw.erasuremark", 1, CMD_BAD_MULTI, PERM_READ, cmd_dw_erasuremark, NULL, NO_KEY, "dabbawal", "", "Returns a mark for `DW.UNLESSERASED`, and needs the permission for that command too. Call it before `DW.ERASED`.", "Not in Redis."),
-    COMMAND("dw.unlesserased", -4, CMD_WRITES | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, ONE_KEY, "dabbawal", "key mark command [arg [arg ...]]", "Runs a write command, without blocking, unless an erasure has covered the key since `DW.ERASUREMARK` returned the mark. The error is then `ERASED`. It is `STALE` if the primary cannot tell: after more than about 1,000 erasures, or if an erasure has changed both after the mark and before a restart or failover.", "Not in Redis."),
+    COMMAND("dw.unlesserased", -4, CMD_WRITES | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, ONE_KEY, "dabbawal", "key mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered `key` since `DW.ERASUREMARK` returned the mark. It checks no other key, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
 };
 /* clang-format on */
 COMMAND_LIST(erased_keys_commands, specs);
