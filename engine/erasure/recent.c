@@ -41,9 +41,9 @@ int recent_erasures_check(struct write_view *v, dw_point mark, struct slice key,
   struct erasure *found = NULL;
   *verdict = NOT_ERASED_SINCE;
   int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
-  if (rc || s.changed_lsn == mark.lsn) return rc;
-  if (mark.epoch != write_view_epoch(v) || mark.epoch != recent->epoch || mark.lsn < recent->since_lsn ||
-      mark.lsn > s.changed_lsn) {
+  const bool same_epoch = mark.epoch == write_view_epoch(v); /* another one may have used the mark's LSN again */
+  if (rc || (s.changed_lsn == mark.lsn && (same_epoch || !s.total))) return rc;
+  if (!same_epoch || mark.epoch != recent->epoch || mark.lsn < recent->since_lsn || mark.lsn > s.changed_lsn) {
     *verdict = MARK_TOO_OLD;
     return DW_OK;
   }

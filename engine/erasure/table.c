@@ -184,6 +184,6 @@ int erasures_mark(dw_engine *e, dw_point *mark) {
   struct erasure_summary s;
   engine_positions(e, &positions);
   const int rc = erasure_summary_applied(e, &s);
-  *mark = (dw_point){positions.applied.epoch, s.changed_lsn};
+  *mark = (dw_point){positions.tail.epoch, s.changed_lsn};
   return rc;
 }

@@ -206,12 +206,12 @@ static bool lacks(const struct merge_state *s, const struct merge_row *r) {
   return r->number > merge_rows_seen(&s->progress, s->cluster, row_prefix(r), r->origin);
 }
 
-/* The progress alone is not enough, because a puller's row can reach beyond the last write of an origin. The epochs are
- * not enough either, because a link in the other direction brings lost writes back. */
 bool merge_is_lost_write(dw_engine *e, const struct merge_state *s, struct merge_origin origin, dw_lsn lsn) {
   return origin.cluster == s->cluster && lsn > engine_epoch_end(e, origin.id);
 }
 
+/* The progress alone is not enough, because a puller's row can reach beyond the last write of an origin. The epochs are
+ * not enough either, because a link in the other direction brings lost writes back. */
 int merge_filter_has_lost_writes(dw_engine *e, const struct merge_filter *f, bool *found) {
   struct merge_state s = {0};
   const int rc = merge_state_read_applied(e, &s);

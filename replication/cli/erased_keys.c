@@ -116,38 +116,32 @@ int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t coun
   return dw_fail(DW_CORRUPT, "%s sent an invalid reply to DW.ERASED", x->address);
 }
 
-int erased_keys_guard(struct erased_keys *x, struct slice key, struct slice command, struct buf *out) {
+int erased_keys_guard(struct erased_keys *x, struct slice command, struct buf *out) {
   static const char name[] = "DW.UNLESSERASED";
-  char text[80], *end;
+  char head[sizeof x->mark + 64], *end;
   x->wrote_unguarded |= !x->mark[0];
   if (!x->mark[0]) return buf_append(out, command.data, command.n);
   const size_t argc = strtoul((const char *)command.data + 1, &end, 10);
-  const size_t header_bytes = (size_t)((const uint8_t *)end - command.data) + 2;
-  int n = snprintf(text, sizeof text, "*%zu\r\n$%zu\r\n%s\r\n$%zu\r\n", 3 + argc, strlen(name), name, key.n);
-  int rc = buf_append(out, text, (size_t)n);
-  if (rc == DW_OK) rc = buf_append(out, key.data, key.n);
-  n = snprintf(text, sizeof text, "\r\n$%zu\r\n%s\r\n", strlen(x->mark), x->mark);
-  if (rc == DW_OK) rc = buf_append(out, text, (size_t)n);
-  return rc ? rc : buf_append(out, command.data + header_bytes, command.n - header_bytes);
+  const size_t count_bytes = (size_t)((const uint8_t *)end - command.data) + 2;
+  const int n = snprintf(head, sizeof head, "*%zu\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n", 2 + argc, strlen(name), name,
+                         strlen(x->mark), x->mark);
+  const int rc = buf_append(out, head, (size_t)n);
+  return rc ? rc : buf_append(out, command.data + count_bytes, command.n - count_bytes);
 }
 
-int erased_keys_guard_words(struct erased_keys *x, struct slice key, size_t argc, const void *const *argv,
-                            const size_t *argl, struct buf *out) {
+int erased_keys_guard_words(struct erased_keys *x, size_t argc, const void *const *argv, const size_t *argl,
+                            struct buf *out) {
   struct buf command = {0};
   int rc = resp_command_append(&command, argc, argv, argl);
-  if (rc == DW_OK) rc = erased_keys_guard(x, key, (struct slice){command.data, command.len}, out);
+  if (rc == DW_OK) rc = erased_keys_guard(x, (struct slice){command.data, command.len}, out);
   buf_free(&command);
   return rc;
 }
 
-static bool has_code(const struct resp_reader *reply, const char *code) {
-  return reply->kind == '-' && reply->text.len >= strlen(code) && memcmp(reply->text.data, code, strlen(code)) == 0;
-}
-
 enum guard_refusal erased_keys_refusal(const struct resp_reader *reply) {
-  return has_code(reply, "ERASED ")    ? REFUSED_AS_ERASED
-         : has_code(reply, "RECHECK ") ? REFUSED_FOR_RECHECK
-                                       : NOT_REFUSED;
+  if (reply->kind != '-') return NOT_REFUSED;
+  if (resp_reader_begins(reply, "ERASED ")) return REFUSED_AS_ERASED;
+  return resp_reader_begins(reply, "RECHECK ") ? REFUSED_FOR_RECHECK : NOT_REFUSED;
 }
 
 static void warn_of_unguarded_writes(struct erased_keys *x) {

@@ -24,9 +24,9 @@ struct erased_keys {
 int erased_keys_ask(struct erased_keys *, const struct slice *keys, size_t count, struct last_erasure *answers);
 /* Appends a RESP command that writes a key of the last request, in a form that the primary refuses if the key has been
  * erased since. Returns DW_OK or DW_NO_MEMORY. */
-int erased_keys_guard(struct erased_keys *, struct slice key, struct slice command, struct buf *out);
-int erased_keys_guard_words(struct erased_keys *, struct slice key, size_t argc, const void *const *argv,
-                            const size_t *argl, struct buf *out);
+int erased_keys_guard(struct erased_keys *, struct slice command, struct buf *out);
+int erased_keys_guard_words(struct erased_keys *, size_t argc, const void *const *argv, const size_t *argl,
+                            struct buf *out);
 enum guard_refusal {
   NOT_REFUSED,
   REFUSED_AS_ERASED,

@@ -93,7 +93,7 @@ static int refused(const struct run *r, const struct resp_reader *reply) {
 }
 
 static bool is_error(const struct resp_reader *reply, const char *code) {
-  return reply->has_error && reply->text.len >= strlen(code) && memcmp(reply->text.data, code, strlen(code)) == 0;
+  return reply->has_error && resp_reader_begins(reply, code);
 }
 
 static int on_reply(void *arg, const struct resp_reader *reply) {
@@ -114,9 +114,9 @@ static int ask_about(struct run *r, const char *command, const void *key, size_t
   return ask(r, 2, (const void *[]){command, key}, (size_t[]){strlen(command), klen});
 }
 
-static int ask_to_write(struct run *r, struct slice key, size_t argc, const void *const *argv, const size_t *argl) {
+static int ask_to_write(struct run *r, size_t argc, const void *const *argv, const size_t *argl) {
   r->asked++;
-  return erased_keys_guard_words(&r->primary, key, argc, argv, argl, &r->out);
+  return erased_keys_guard_words(&r->primary, argc, argv, argl, &r->out);
 }
 
 /* Sends the queued commands, and passes each reply to `hear`, which may be NULL. */
@@ -148,12 +148,17 @@ static void note(struct run *r, enum fate fate, const uint8_t *key, size_t klen)
 
 /* ---- keys of the source ---- */
 
-static int hear_time(struct run *r, const struct resp_reader *reply) {
+static int hear_time(struct run *r, size_t nth, const struct resp_reader *reply) {
   size_t n, m;
+  (void)nth;
   if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "%s sent an invalid reply to TIME", r->opt->address);
   const uint8_t *s = resp_reader_element(reply, 0, &n), *us = resp_reader_element(reply, 1, &m);
   r->now_ms = number_in(s, n) * 1000 + number_in(us, m) / 1000;
   return DW_OK;
+}
+
+static int ask_time(struct run *r) {
+  return ask(r, 1, (const void *[]){"TIME"}, (size_t[]){4});
 }
 
 /* Returns the command that reads the key's current value. */
@@ -163,7 +168,7 @@ static const char *read_command(const struct item *i) {
 
 /* The replies are TIME, then read_command and PEXPIRETIME for each key. */
 static int hear_state(struct run *r, size_t nth, const struct resp_reader *reply) {
-  if (nth == 0) return reply->has_error ? refused(r, reply) : hear_time(r, reply);
+  if (nth == 0) return reply->has_error ? refused(r, reply) : hear_time(r, nth, reply);
   struct item *i = &r->items[(nth - 1) / 2];
   const struct buf *text = &reply->text;
   /* These errors mean that the key now has another type, or has become too large for DUMP. */
@@ -194,24 +199,30 @@ static int ask_set(struct run *r, const struct item *i) {
     argv[argc] = "PXAT", argl[argc++] = 4;
     argv[argc] = deadline, argl[argc++] = (size_t)snprintf(deadline, sizeof deadline, "%llu", (ull)i->deadline_ms);
   }
-  return ask_to_write(r, (struct slice){key, i->klen}, argc, argv, argl);
+  return ask_to_write(r, argc, argv, argl);
 }
 
 static int ask_restore(struct run *r, const struct item *i) {
   char deadline[24];
   const uint8_t *key = r->bytes.data + i->at;
   const size_t n = (size_t)snprintf(deadline, sizeof deadline, "%llu", (ull)i->deadline_ms);
-  return ask_to_write(r, (struct slice){key, i->klen}, r->opt->only_missing ? 5 : 6,
+  return ask_to_write(r, r->opt->only_missing ? 5 : 6,
                       (const void *[]){"RESTORE", key, deadline, key + i->klen, "ABSTTL", "REPLACE"},
                       (size_t[]){7, i->klen, n, i->vlen, 6, 7});
 }
 
 /* The written items have been moved to the front of `items`. A nil reply or BUSYKEY means that another client created
- * the key first. */
+ * the key first. The items that must be checked again stay in `items`. */
 static int hear_set(struct run *r, size_t nth, const struct resp_reader *reply) {
-  const bool erased = erased_keys_refusal(reply) == REFUSED_AS_ERASED;
-  if (reply->has_error && !erased && !is_error(reply, "BUSYKEY")) return refused(r, reply);
-  r->count[erased ? FATE_ERASED : reply->kind == '_' || reply->has_error ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
+  const enum guard_refusal refusal = erased_keys_refusal(reply);
+  if (refusal == REFUSED_FOR_RECHECK)
+    r->items[r->n++] = r->items[nth];
+  else if (refusal == REFUSED_AS_ERASED)
+    r->count[FATE_ERASED]++;
+  else if (reply->has_error && !is_error(reply, "BUSYKEY"))
+    return refused(r, reply);
+  else
+    r->count[reply->kind == '_' || reply->has_error ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
   return DW_OK;
 }
 
@@ -225,10 +236,6 @@ static bool source_lacks(struct run *r, const struct last_erasure *last) {
   dw_erasure known;
   return last->id[0] &&
          (dw_erasure_get(r->then, last->id, &known) || (known.remote && known.state == DW_ERASURE_DELETING));
-}
-
-static struct slice temporary_key(const struct run *r) {
-  return (struct slice){r->temporary.name.data, r->temporary.name.len};
 }
 
 static int hear_piece(struct run *r, size_t nth, const struct resp_reader *reply) {
@@ -246,14 +253,15 @@ static int exchange_pieces(struct run *r) {
 static int send_piece(void *arg, const uint8_t *command, size_t n) {
   struct run *r = arg;
   if (r->temporary.incomplete) return DW_OK;
-  const int rc = erased_keys_guard(&r->primary, temporary_key(r), (struct slice){command, n}, &r->out);
+  const int rc = erased_keys_guard(&r->primary, (struct slice){command, n}, &r->out);
   r->asked++;
   return rc || (r->asked < GROUP_KEYS && r->out.len < GROUP_BYTES) ? rc : exchange_pieces(r);
 }
 
 static int hear_length(struct run *r, size_t nth, const struct resp_reader *reply) {
   (void)nth;
-  r->temporary.incomplete |= !reply->has_error && number_in(reply->text.data, reply->text.len) != r->temporary.count;
+  if (reply->has_error) return is_error(reply, "NOPERM") ? DW_OK : refused(r, reply);
+  r->temporary.incomplete |= number_in(reply->text.data, reply->text.len) != r->temporary.count;
   return DW_OK;
 }
 
@@ -274,37 +282,51 @@ static int check_length(struct run *r, const struct collection *c) {
 /* Sets temporary.incomplete, and leaves the key unchanged, if a piece was refused or lost. */
 static int build_and_rename(struct run *r, struct collection *c) {
   const char *rename = r->opt->only_missing ? "RENAMENX" : "RENAME";
-  const struct slice temporary = temporary_key(r);
+  const struct slice temporary = {r->temporary.name.data, r->temporary.name.len};
   r->temporary.incomplete = false;
   int rc = load_collection(c, temporary, send_piece, r);
   if (rc == DW_OK) rc = exchange_pieces(r);
   if (rc == DW_OK) rc = check_length(r, c);
   if (rc == DW_OK && !r->temporary.incomplete)
-    rc = ask_to_write(r, temporary, 3, (const void *[]){rename, temporary.data, c->key.data},
+    rc = ask_to_write(r, 3, (const void *[]){rename, temporary.data, c->key.data},
                       (size_t[]){strlen(rename), temporary.n, c->key.n});
   if (rc == DW_OK) rc = exchange_pieces(r);
   if (rc == DW_OK) rc = ask_about(r, "DEL", temporary.data, temporary.n);
   return rc ? rc : exchange(r, NULL);
 }
 
+static int give_up(void) {
+  return dw_fail(DW_CONFLICT, "erasures or other clients have disturbed the same writes %u times", GUARDED_ATTEMPTS);
+}
+
+/* Sets *fate unless the attempt must be repeated. */
+static int try_in_pieces(struct run *r, const struct item *i, struct collection *c, enum fate *fate) {
+  struct last_erasure last;
+  int rc = erased_keys_ask(&r->primary, &c->key, 1, &last);
+  if (rc == DW_OK) rc = ask_time(r);
+  if (rc || (rc = exchange(r, hear_time))) return rc;
+  if (source_lacks(r, &last))
+    *fate = FATE_ERASED;
+  else if (deadline_passed(i->deadline_ms, r->now_ms))
+    *fate = FATE_EXPIRED;
+  else if ((rc = build_and_rename(r, c)) == DW_OK && !r->temporary.incomplete)
+    *fate = r->temporary.renamed ? i->fate : FATE_DIFFERS_KEPT;
+  return rc;
+}
+
 /* Clients never see a partial collection under the key. The temporary key has the same prefix, so the same permissions
  * cover it, and the next run replaces one that an interrupted run has left. A prefix can cover the temporary key and
  * not the key itself, so an erasure may only make the work begin again. */
 static int put_in_pieces(struct run *r, const struct item *i) {
-  struct last_erasure last = {0};
+  enum fate fate = FATES;
   struct collection c;
   int rc = open_source(r, i, &c);
   r->temporary.name.len = 0;
   if (rc == DW_OK) rc = buf_append(&r->temporary.name, c.key.data, c.key.n);
   if (rc == DW_OK) rc = buf_append(&r->temporary.name, RESTORE_SUFFIX, strlen(RESTORE_SUFFIX));
-  for (unsigned attempt = 0; rc == DW_OK; attempt++) {
-    if ((rc = erased_keys_ask(&r->primary, &c.key, 1, &last)) || source_lacks(r, &last)) break;
-    if (attempt == GUARDED_ATTEMPTS)
-      rc = dw_fail(DW_CONFLICT, "the temporary key of a large collection keeps being erased or changed");
-    if (rc || (rc = build_and_rename(r, &c)) || !r->temporary.incomplete) break;
-  }
-  if (rc == DW_OK)
-    r->count[source_lacks(r, &last) ? FATE_ERASED : r->temporary.renamed ? i->fate : FATE_DIFFERS_KEPT]++;
+  for (unsigned attempt = 0; rc == DW_OK && fate == FATES; attempt++)
+    rc = attempt == GUARDED_ATTEMPTS ? give_up() : try_in_pieces(r, i, &c, &fate);
+  if (rc == DW_OK) r->count[fate]++;
   collection_close(&c);
   return rc;
 }
@@ -329,12 +351,26 @@ static int drop_erased(struct run *r) {
   return rc;
 }
 
+/* Writes each of the items with one command. */
+static int put_items(struct run *r) {
+  int rc = DW_OK;
+  for (unsigned attempt = 0; rc == DW_OK && r->n; attempt++) {
+    if (attempt) rc = attempt == GUARDED_ATTEMPTS ? give_up() : drop_erased(r);
+    for (size_t k = 0; rc == DW_OK && k < r->n; k++)
+      rc = (r->items[k].collection ? ask_restore : ask_set)(r, &r->items[k]);
+    r->n = 0;
+    r->expects_errors = true;
+    if (rc == DW_OK) rc = exchange(r, hear_set);
+  }
+  return rc;
+}
+
 /* The items in pieces come last, because each of them replaces the mark that the others need. */
 static int put_group(struct run *r) {
   struct item large[GROUP_KEYS];
   size_t writes = 0, large_count = 0;
   int rc = drop_erased(r);
-  if (rc == DW_OK) rc = ask(r, 1, (const void *[]){"TIME"}, (size_t[]){4});
+  if (rc == DW_OK) rc = ask_time(r);
   for (size_t k = 0; rc == DW_OK && k < r->n; k++) {
     rc = ask_about(r, read_command(&r->items[k]), r->bytes.data + r->items[k].at, r->items[k].klen);
     if (rc == DW_OK) rc = ask_about(r, "PEXPIRETIME", r->bytes.data + r->items[k].at, r->items[k].klen);
@@ -350,10 +386,8 @@ static int put_group(struct run *r) {
     else
       r->items[writes++] = i;
   }
-  for (size_t k = 0; rc == DW_OK && k < writes; k++)
-    rc = (r->items[k].collection ? ask_restore : ask_set)(r, &r->items[k]);
-  r->expects_errors = true;
-  if (rc == DW_OK) rc = exchange(r, hear_set);
+  r->n = writes;
+  if (rc == DW_OK) rc = put_items(r);
   for (size_t k = 0; rc == DW_OK && k < large_count; k++) rc = put_in_pieces(r, &large[k]);
   r->n = r->bytes.len = 0;
   return rc;
@@ -400,7 +434,7 @@ static int copy_source_keys(struct run *r) {
     size_t klen;
     const char *key = dw_iter_key(it, &klen);
     if (!has_prefix(r, key, klen)) break;
-    rc = take_item(r, it);
+    if (erasure_owner_length(key, klen) == klen) rc = take_item(r, it); /* not the remains of an earlier restore */
   }
   if (rc == DW_OK) rc = dw_iter_status(it);
   dw_iter_destroy(it);

@@ -83,7 +83,7 @@ struct question {
 
 struct replay {
   struct erased_keys erased;
-  uint64_t began_ms; /* by the primary's clock */
+  struct buf planned_erasures; /* see replay_find_erased */
   const struct replay_plan *plan;
   struct resp_client *client;
   struct replay_tokens *names;
@@ -189,23 +189,19 @@ static void report_skipped(struct replay *r, const struct group_op *op) {
   putchar('\n');
 }
 
-static bool text_begins(const struct resp_reader *reply, const char *text) {
-  return reply->text.len >= strlen(text) && memcmp(reply->text.data, text, strlen(text)) == 0;
-}
-
 /* Decides on a collection and reports it. `type` is the reply to TYPE. */
 static void report_collection(struct replay *r, struct group_op *op, const struct resp_reader *type) {
   const struct lost_collection *l = op->collection;
   const char *name = value_type_name(l->type), *skipped = NULL;
   uint64_t written, removed;
   lost_collection_count(l, &written, &removed);
-  op->there = !text_begins(type, "none");
+  op->there = !resp_reader_begins(type, "none");
   const bool changes = written || (op->there && (removed || l->replaces || l->sets_expiry));
   if (deadline_passed(op->deadline_ms, r->now_ms))
     skipped = "the key has expired";
   else if (changes && op->there && r->only_missing)
     skipped = "the key exists on the primary";
-  else if (changes && op->there && !l->replaces && !text_begins(type, name))
+  else if (changes && op->there && !l->replaces && !resp_reader_begins(type, name))
     skipped = "the key has another type on the primary";
   op->write = changes && !skipped;
   r->left += skipped || (!changes && l->skipped);
@@ -274,7 +270,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     r->older_release = true;
     return DW_OK;
   }
-  if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && text_begins(reply, "ERR ")) {
+  if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
     r->incomplete += !q->op->collection->skipped && !q->op->rejected;
     q->op->rejected = true;
     printf("%s ", value_type_name(q->op->collection->type));
@@ -282,7 +278,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     printf(": cannot replay one element: %.*s\n", (int)reply->text.len, (const char *)reply->text.data);
     return DW_OK;
   }
-  if (reply->kind == '-' && !(q->what == ASKED_VALUE && text_begins(reply, "WRONGTYPE")))
+  if (reply->kind == '-' && !(q->what == ASKED_VALUE && resp_reader_begins(reply, "WRONGTYPE")))
     return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
                    (const char *)reply->text.data);
   switch (q->what) {
@@ -345,7 +341,7 @@ static int queue_guarded(struct replay *r, struct question q) {
 }
 
 static int ask_to_write(struct replay *r, struct question q, size_t argc, const void *const *argv, const size_t *argl) {
-  const int rc = erased_keys_guard_words(&r->erased, key_of(r, q.op), argc, argv, argl, &r->guarded);
+  const int rc = erased_keys_guard_words(&r->erased, argc, argv, argl, &r->guarded);
   return rc ? rc : queue_guarded(r, q);
 }
 
@@ -374,7 +370,7 @@ static int await(struct replay *r) {
 static int send_command(void *arg, bool may_fail, const uint8_t *command, size_t n) {
   struct replay *r = arg;
   int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? await(r) : DW_OK;
-  if (rc == DW_OK) rc = erased_keys_guard(&r->erased, key_of(r, r->writing), (struct slice){command, n}, &r->guarded);
+  if (rc == DW_OK) rc = erased_keys_guard(&r->erased, (struct slice){command, n}, &r->guarded);
   return rc ? rc : queue_guarded(r, (struct question){may_fail ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, r->writing});
 }
 
@@ -393,7 +389,7 @@ static int drop_erased(struct replay *r) {
   const int rc = erased_keys_ask(&r->erased, keys, n, last);
   r->n = 0;
   for (size_t i = 0; rc == DW_OK && i < n; i++) {
-    if (!last[i].id[0] || last[i].recorded_ms < r->began_ms) {
+    if (!last[i].id[0] || replay_knew_erasure(&r->planned_erasures, keys[i], &last[i])) {
       r->op[r->n++] = r->op[i];
       continue;
     }
@@ -506,9 +502,8 @@ static int replay_file(const char *file, const char *to, bool dry_run, bool only
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);
-    r->began_ms = r->now_ms;
     r->erased = (struct erased_keys){.address = address, .command = "diverged replay"};
-    if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &names.erased);
+    if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &names.erased, &r->planned_erasures);
     if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->now_ms);
     if (rc == DW_OK) rc = replay_walk(file, &names, replay_op, r);
     if (rc == DW_OK) rc = flush(r);
@@ -520,6 +515,7 @@ static int replay_file(const char *file, const char *to, bool dry_run, bool only
     resp_client_close(r->client);
     buf_free(&r->bytes);
     buf_free(&r->guarded);
+    buf_free(&r->planned_erasures);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
            dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
     if (names.erased.len)

@@ -3,9 +3,11 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "engine/role/diverged.h"
 #include "replication/cli/cli.h"
+#include "wal/base/hash.h"
 #include "wal/base/status.h"
 
 struct commit {
@@ -15,7 +17,7 @@ struct commit {
 
 struct search {
   struct erased_keys *primary;
-  struct buf *found, scratch, key_bytes;
+  struct buf *found, *known, scratch, key_bytes;
   struct diverged_header header;
   struct commit current;
   dw_lsn last_found;
@@ -38,13 +40,28 @@ static bool is_erased(struct search *s, const struct commit *commit, const struc
   return false;
 }
 
+static uint64_t fingerprint(struct slice key, const struct last_erasure *erasure) {
+  return hash64(key.data, key.n) ^ hash64(erasure->id, strlen(erasure->id));
+}
+
+static int by_value(const void *x, const void *y) {
+  const uint64_t *a = x, *b = y;
+  return (*a > *b) - (*a < *b);
+}
+
+bool replay_knew_erasure(const struct buf *known, struct slice key, const struct last_erasure *erasure) {
+  const uint64_t wanted = fingerprint(key, erasure);
+  return known->len && bsearch(&wanted, known->data, known->len / sizeof wanted, sizeof wanted, by_value);
+}
+
 static int ask(struct search *s) {
   for (size_t i = 0, at = 0; i < s->count; at += s->keys[i++].n) s->keys[i].data = s->key_bytes.data + at;
   int rc = erased_keys_ask(s->primary, s->keys, s->count, s->answers);
   for (size_t i = 0; rc == DW_OK && i < s->count; i++) {
     const struct last_erasure *erasure = &s->answers[i];
     const struct commit *commit = &s->commits[i];
-    if (!erasure->id[0] || commit->lsn == s->last_found || !is_erased(s, commit, erasure)) continue;
+    if (erasure->id[0]) rc = buf_append(s->known, &(uint64_t){fingerprint(s->keys[i], erasure)}, sizeof(uint64_t));
+    if (rc || !erasure->id[0] || commit->lsn == s->last_found || !is_erased(s, commit, erasure)) continue;
     s->last_found = commit->lsn;
     printf("LSN %llu: skipped, it names a key of the erasure %s\n", (unsigned long long)s->last_found, erasure->id);
     rc = buf_append(s->found, &s->last_found, sizeof s->last_found);
@@ -73,19 +90,21 @@ static int search_block(struct search *s, const struct wal_block *b) {
   return rc;
 }
 
-int replay_find_erased(const char *path, struct erased_keys *primary, struct buf *lsns) {
+int replay_find_erased(const char *path, struct erased_keys *primary, struct buf *lsns, struct buf *known) {
   struct diverged_file *file = NULL;
   struct wal_block *b;
   struct search *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->primary = primary;
   s->found = lsns;
+  s->known = known;
   int rc = diverged_open(env_posix(), path, &s->header, &file);
   while (rc == DW_OK && (rc = diverged_next(file, &b)) == DW_OK) {
     if (b->h.kind == BLOCK_COMMITS) rc = search_block(s, b);
     wal_block_unref(b);
   }
   if (file && rc == DW_NOT_FOUND) rc = ask(s);
+  if (known->len) qsort(known->data, known->len / sizeof(uint64_t), sizeof(uint64_t), by_value);
   diverged_close(file);
   buf_free(&s->scratch);
   buf_free(&s->key_bytes);

@@ -81,6 +81,7 @@ enum cmd_flags {
   CMD_WALKS = 256,    /* iterates over a database, so it may take long */
   CMD_FORMAT_2 = 512, /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
   CMD_DUMPS = 2048,   /* exports the key in argument 1, so the residency rules apply */
+  CMD_WRAPS = 4096,   /* its key command runs the command that begins at argument 2 */
   CMD_SCRIPT = 1024   /* runs a script, which may access any key; argument 2 is the number of declared keys */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
@@ -175,6 +176,11 @@ static inline struct key_range command_keys(const struct cmd *cmd, const struct 
   if (sub) return (struct key_range){first, first + 1, 1, 0};
   const size_t end = (spec->last_key < 0 ? cmd->argc : 0) + (size_t)(spec->last_key + 1);
   return (struct key_range){first, end, (size_t)spec->key_step, 0};
+}
+
+/* Returns the command that a command with CMD_WRAPS runs, and any other command as it is. The arity must fit. */
+static inline struct cmd cmd_unwrap(struct cmd cmd, const struct cmd_spec *spec) {
+  return spec->flags & CMD_WRAPS ? (struct cmd){cmd.argc - 2, cmd.argv + 2, cmd.argl + 2} : cmd;
 }
 
 #define SAME ""

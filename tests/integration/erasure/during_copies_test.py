@@ -11,7 +11,7 @@ import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import await_complete, erase
+from markers import await_complete, erase, token
 from nodes import HOST, Router, dabbawal
 from processes import await_
 from scenes import PASSWORD, add_user, play, says
@@ -117,6 +117,20 @@ def a_restore_of_keys_stops_writing_erased_keys(node):
     restore_during_an_erasure(node, node)
 
 
+def a_restore_continues_where_the_primary_cannot_tell(node):
+    def erase_and_forget():
+        erase(node, "--prefix", "customer:")
+        dabbawal("declare-copy", node.resp)
+
+    write_keys(node.start())
+    node.set("other:0:dabbawal-restore", "left by an interrupted run")
+    copy_and_flush(node)
+    with relay_to(node, b"PEXPIRETIME", erase_and_forget) as address:
+        said = dabbawal("restore", "copy", "--keys", "", "--into", address)
+    says(said, f"{KEYS + 3} keys have been erased", f"{KEYS} keys were missing")
+    assert_outcome(node, said)
+
+
 def a_restore_through_the_router_stops_too(node):
     write_keys(node.start())
     copy_and_flush(node)
@@ -170,31 +184,42 @@ def the_guard_refuses_only_keys_that_were_erased_since_its_mark(node):
     mark = node.call("DW.ERASUREMARK")
     erase(node, "--prefix", "customer:")
     for value in ("small", "large" * 1_000_000):
-        says(node.ask("DW.UNLESSERASED", "customer:1", mark, "SET", "customer:1", value), "ERASED")
-        assert node.call("DW.UNLESSERASED", "earlier", mark, "SET", "earlier", value) == "OK"
+        says(node.ask("DW.UNLESSERASED", mark, "SET", "customer:1", value), "ERASED")
+        assert node.call("DW.UNLESSERASED", mark, "SET", "earlier", value) == "OK"
         assert node.call("MGET", "customer:1", "earlier") == [None, value]
+    says(node.ask("DW.UNLESSERASED", mark, "MSET", "k", 1, "customer:2", 1), "ERASED")
     await_complete(node, 2)
-    says(node.ask("DW.UNLESSERASED", "k", f"{mark}000", "SET", "k", 1), "RECHECK")
-    says(node.restart().ask("DW.UNLESSERASED", "k", mark, "SET", "k", 1), "RECHECK")
-    assert node.call("DW.UNLESSERASED", "customer:1", node.call("DW.ERASUREMARK"), "INCR", "customer:1") == 1
+    says(node.ask("DW.UNLESSERASED", f"{mark}000", "SET", "k", 1), "RECHECK")
+    says(node.restart().ask("DW.UNLESSERASED", mark, "SET", "k", 1), "RECHECK")
+    assert node.call("DW.UNLESSERASED", node.call("DW.ERASUREMARK"), "INCR", "customer:1") == 1
+
+
+def a_guarded_command_has_its_own_events_and_replies(node):
+    node.start().pipeline("CONFIG SET notify-keyspace-events EA", "SET counter 1", "ZADD z 1 a 2 b")
+    with node.connect() as subscriber:
+        subscriber.call("PSUBSCRIBE", "__keyevent@0__:*")
+        node.call("DW.UNLESSERASED", "0:0", "EXPIRE", "counter", 1000)
+        assert subscriber.reply()[2:] == ["__keyevent@0__:expire", "counter"]
+    assert node.call("DW.ONCE", token(), "DW.UNLESSERASED", "0:0", "ZPOPMIN", "z", 2) == ["a", "1", "b", "2"]
 
 
 def the_guard_grants_no_permission(node):
     node.start()
     for inner in (("GET", "k"), ("FLUSHALL",), ("SET", "k"), ("EVAL", "return 1", 1, "k"), ("NOSUCH",), ("XGROUP", "HELP")):
-        says(node.ask("DW.UNLESSERASED", "k", "0:0", *inner), "needs a complete command")
+        says(node.ask("DW.UNLESSERASED", "0:0", *inner), "needs a complete command")
     for mark in ("", "1", ":", "1:x"):
-        says(node.ask("DW.UNLESSERASED", "k", mark, "SET", "k", 1), "DW.ERASUREMARK")
+        says(node.ask("DW.UNLESSERASED", mark, "SET", "k", 1), "DW.ERASUREMARK")
     add_user(node, "root")
     add_user(node, "limited", "~own:*", "+@all", "-del")
     with node.connect(login=("limited", PASSWORD)) as user:
-        for key, *inner in (("own:1", "SET", "other", 1), ("other", "SET", "own:1", 1), ("own:1", "DEL", "own:1")):
-            says(user.ask("DW.UNLESSERASED", key, "0:0", *inner), "NOPERM")
-        says(user.ask("EVAL", "return redis.call('DW.UNLESSERASED', 'own:1', '0:0', 'SET', 'other', 1)", 0), "not allowed")
-        assert user.call("DW.UNLESSERASED", "own:1", "0:0", "SET", "own:1", 1, "EX", 100) == "OK"
+        for inner in (("SET", "other", 1), ("MSET", "own:1", 1, "other", 1), ("DEL", "own:1")):
+            says(user.ask("DW.UNLESSERASED", "0:0", *inner), "NOPERM")
+        says(user.ask("EVAL", "return redis.call('DW.UNLESSERASED', '0:0', 'SET', 'own:1', 1)", 0), "not allowed")
+        assert user.call("DW.UNLESSERASED", "0:0", "SET", "own:1", 1, "EX", 100) == "OK"
 
 
 play(a_replay_stops_writing_erased_keys, a_restore_of_keys_stops_writing_erased_keys, a_restore_through_the_router_stops_too,
      an_erasure_covers_the_temporary_key_of_a_large_collection, a_temporary_key_that_loses_elements_is_built_again,
      a_replay_continues_where_the_primary_cannot_tell, a_user_without_the_guard_gets_a_warning,
-     the_guard_refuses_only_keys_that_were_erased_since_its_mark, the_guard_grants_no_permission)
+     the_guard_refuses_only_keys_that_were_erased_since_its_mark, the_guard_grants_no_permission,
+     a_guarded_command_has_its_own_events_and_replies, a_restore_continues_where_the_primary_cannot_tell)

@@ -10,6 +10,8 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/writes/format_upgrade.h"
 
+#define GUARD "dw.unlesserased"
+
 static int look_up(struct admin_call *call) {
   struct erasure_filter *filter;
   struct last_erasure last;
@@ -31,10 +33,11 @@ static int look_up(struct admin_call *call) {
 }
 ADMIN_COMMAND(cmd_dw_erased) = {.run = look_up};
 
+/* A tool must learn before its first write whether it may use the mark. */
 static int check_permission(struct admin_call *call) {
-  if (auth_may_run(call->c, "dw.unlesserased")) return DW_OK;
-  conn_error(call->c, "NOPERM this user may not run DW.UNLESSERASED, which the mark is for");
-  return ADMIN_REPLIED;
+  const struct cmd sample = {3, (const uint8_t *[]){(const uint8_t *)GUARD, (const uint8_t *)"", (const uint8_t *)""},
+                             (size_t[]){strlen(GUARD), 0, 0}};
+  return auth_permits(call->c, &sample, resp_find(sample.argv[0], sample.argl[0])) ? DW_OK : ADMIN_REPLIED;
 }
 
 static int get_mark(struct admin_call *call) {
@@ -46,7 +49,7 @@ static int get_mark(struct admin_call *call) {
 ADMIN_COMMAND(cmd_dw_erasuremark) = {.parse = check_permission, .run = get_mark};
 
 static bool parse_mark(const struct cmd *cmd, dw_point *mark) {
-  const uint8_t *text = cmd->argv[2], *end = text + cmd->argl[2], *colon = memchr(text, ':', cmd->argl[2]);
+  const uint8_t *text = cmd->argv[1], *end = text + cmd->argl[1], *colon = memchr(text, ':', cmd->argl[1]);
   long long epoch, lsn;
   if (!colon || !whole_number(text, (size_t)(colon - text), &epoch) ||
       !whole_number(colon + 1, (size_t)(end - colon - 1), &lsn))
@@ -56,39 +59,48 @@ static bool parse_mark(const struct cmd *cmd, dw_point *mark) {
 }
 
 static struct cmd guarded_command(const struct cmd *cmd) {
-  return (struct cmd){cmd->argc - 3, cmd->argv + 3, cmd->argl + 3};
+  return cmd_unwrap(*cmd, resp_find(cmd->argv[0], cmd->argl[0]));
 }
 
-static bool can_guard(const struct cmd *cmd, const struct cmd_spec *spec) {
-  return spec && arity_fits(spec->arity, cmd->argc) && key_command_of(cmd) && spec->flags & CMD_WRITE &&
-         !(spec->flags & (CMD_SCRIPT | CMD_BAD_MULTI)) && command_keys(cmd, spec, subcommand_of(cmd, spec)).first;
+/* Returns the keys of the inner command, or none if it cannot be guarded. */
+static struct key_range guarded_keys(const struct cmd *cmd) {
+  const struct cmd inner = guarded_command(cmd);
+  const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
+  struct key_range keys = {.step = 1};
+  if (spec && arity_fits(spec->arity, inner.argc) && key_command_of(&inner) && spec->flags & CMD_WRITE &&
+      !(spec->flags & (CMD_SCRIPT | CMD_BAD_MULTI)))
+    keys = command_keys(&inner, spec, subcommand_of(&inner, spec));
+  const size_t offset = cmd->argc - inner.argc;
+  return (struct key_range){keys.first + offset, keys.end + offset, keys.step, keys.skip ? keys.skip + offset : 0};
 }
 
 static enum handled cmd_dw_unlesserased(struct conn *c, const struct cmd *cmd) {
   const struct cmd inner = guarded_command(cmd);
-  const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
+  const struct key_range keys = guarded_keys(cmd);
   if (!parse_mark(cmd, &(dw_point){0})) return conn_error(c, "ERR the mark must be a reply of DW.ERASUREMARK");
-  if (!can_guard(&inner, spec))
+  if (keys.first >= keys.end)
     return conn_error(c, "ERR DW.UNLESSERASED needs a complete command that writes named keys and is not a script");
-  if (!auth_permits(c, &inner, spec)) return HANDLED;
+  if (!auth_permits(c, &inner, resp_find(inner.argv[0], inner.argl[0]))) return HANDLED;
   const enum upgrade_need need = format_upgrade_need(c, &inner);
   return need ? format_upgrade_await(c, need) : run_write_command(c, cmd);
 }
 
-/* The handler checks the inner command, and a script would bypass it. */
+/* Scripts are refused, because they would skip the handler's checks of the inner command. */
 static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
   const struct cmd inner = guarded_command(cmd);
+  const struct key_range keys = guarded_keys(cmd);
+  enum recent_verdict verdict = NOT_ERASED_SINCE;
   dw_point mark = {0};
-  enum recent_verdict verdict;
   if (e->script) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
   e->needs_log_order = !e->log;
   if (!e->log) return dw_fail(DW_INVALID, "DW.UNLESSERASED must run in log order");
   (void)parse_mark(cmd, &mark);
-  const int rc = recent_erasures_check(e->log, mark, (struct slice){cmd->argv[1], cmd->argl[1]}, &verdict);
-  if (rc) return rc;
+  for (size_t i = keys.first; verdict == NOT_ERASED_SINCE && i < keys.end; i = key_next(keys, i)) {
+    const int rc = recent_erasures_check(e->log, mark, (struct slice){cmd->argv[i], cmd->argl[i]}, &verdict);
+    if (rc) return rc;
+  }
   if (verdict == NOT_ERASED_SINCE) return key_command_of(&inner)(e, &inner);
-  if (verdict == ERASED_SINCE)
-    return resp_error(e->reply, "ERASED nothing was written, because the key has been erased");
+  if (verdict == ERASED_SINCE) return resp_error(e->reply, "ERASED nothing was written, because a key has been erased");
   return resp_error(
       e->reply,
       "RECHECK nothing was written, because this primary cannot tell which keys have been erased since the mark");
@@ -98,7 +110,7 @@ static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("dw.erased", -1, CMD_BAD_MULTI | CMD_SECRET, PERM_READ, cmd_dw_erased, NULL, ALL_KEYS, "dabbawal", "[key ...]", "Used by `dabbawal restore --keys` and `dabbawal diverged replay` to leave out erased keys. Returns a pair for each key: the id of the last erasure that covers it, and when that was recorded, in ms since the Unix epoch. Without such an erasure, the pair is an empty string and 0. Without keys, every user may run it, and it returns 1 if the node has any erasure, or else 0.", "Not in Redis."),
     COMMAND("dw.erasuremark", 1, CMD_BAD_MULTI, PERM_READ, cmd_dw_erasuremark, NULL, NO_KEY, "dabbawal", "", "Returns a mark for `DW.UNLESSERASED`, and needs the permission for that command too. Call it before `DW.ERASED`.", "Not in Redis."),
-    COMMAND("dw.unlesserased", -4, CMD_WRITES | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, ONE_KEY, "dabbawal", "key mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered `key` since `DW.ERASUREMARK` returned the mark. It checks no other key, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
+    COMMAND(GUARD, -3, CMD_WRITES | CMD_WRAPS | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, KEYS_FOUND_BY(guarded_keys), "dabbawal", "mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered one of them since `DW.ERASUREMARK` returned the mark. It needs the write permission on all of them, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
 };
 /* clang-format on */
 COMMAND_LIST(erased_keys_commands, specs);

@@ -128,6 +128,8 @@ void key_specs_reply(struct buf *out, enum resp_proto proto, const struct cmd_sp
     reply_range(out, proto, flags, first, sub || later ? first : spec->last_key, sub ? 1 : spec->key_step);
   else if (name_is_among(spec->name, " xread xreadgroup "))
     reply_streams(out, proto, flags, spec->flags & CMD_WRITE ? 4 : 1);
+  else if (spec->flags & CMD_WRAPS)
+    reply_unknown(out, proto, flags);
   else if (has_keys)
     reply_counted(out, proto, flags, spec->find_keys == keys_counted_at_1 ? 1 : 2);
   if (sorts) reply_unknown(out, proto, flags); /* the keys of BY and GET patterns */

@@ -357,7 +357,7 @@ void job_attach(struct job *j, struct conn *c) {
   if (c->tracker) j->tracker = tracking_of_reads(c);
   j->must_keep_reply = c->routed && c->tokens.current.source == FROM_DW_ONCE;
   if (events_are_on(c->s->opt.keyspace_events) && !j->array) {
-    const struct cmd cmd = job_command(j, 0);
+    const struct cmd cmd = cmd_unwrap(job_command(j, 0), resp_find(j->argv[0], j->argl[0]));
     j->string_command = (uint8_t)string_command_of(&cmd);
   }
 }

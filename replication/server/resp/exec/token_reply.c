@@ -150,7 +150,9 @@ static bool has_collection_command(const struct job *j) {
   static const char *const groups[] = {"hash", "list", "set", "sorted-set", "stream"};
   const char *checked = NULL;
   for (uint32_t k = 0; k < j->count; k++) {
-    const char *group = resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]])->group;
+    const struct cmd_spec *spec = resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]]);
+    const struct cmd inner = cmd_unwrap(job_command(j, k), spec);
+    const char *group = (spec->flags & CMD_WRAPS ? resp_find(inner.argv[0], inner.argl[0]) : spec)->group;
     for (size_t i = 0; group != checked && i < sizeof groups / sizeof *groups; i++)
       if (strcmp(group, groups[i]) == 0) return true;
     checked = group;

@@ -26,6 +26,10 @@ const uint8_t *resp_reader_element(const struct resp_reader *r, size_t i, size_t
   return r->text.data + from;
 }
 
+bool resp_reader_begins(const struct resp_reader *r, const char *start) {
+  return r->text.len >= strlen(start) && memcmp(r->text.data, start, strlen(start)) == 0;
+}
+
 static int keep(struct resp_reader *r, const uint8_t *p, size_t n) {
   size_t room = r->text_max > r->text.len ? r->text_max - r->text.len : 0;
   if (n > room) {

@@ -28,5 +28,7 @@ int resp_reader_feed(struct resp_reader *, const uint8_t *data, size_t n, size_t
 /* Of the last reply, an array: its elements that are no arrays themselves, whatever bytes they have. */
 size_t resp_reader_elements(const struct resp_reader *);
 const uint8_t *resp_reader_element(const struct resp_reader *, size_t i, size_t *n);
+/* Returns true if the text of the last reply begins with `start`, such as the code of an error. */
+bool resp_reader_begins(const struct resp_reader *, const char *start);
 
 #endif
