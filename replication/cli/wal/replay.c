@@ -56,6 +56,7 @@ struct group_op {
   bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
   bool erased;            /* it has refused one, because the key was erased during the replay */
   bool unfinished;        /* it has refused one until the key is checked again */
+  bool all_sent;          /* this attempt has passed all of its commands */
   uint64_t sent, done;    /* the commands that this attempt has passed, and those that the primary has run */
   bool adds;              /* the value is an increment */
   bool linked;            /* a link may bring that increment back */
@@ -87,7 +88,7 @@ struct replay {
   const struct replay_plan *plan;
   struct resp_client *client;
   struct replay_tokens *names;
-  bool dry_run, only_missing;
+  bool dry_run, only_missing, began_writing;
   bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
   uint8_t ns;         /* namespace of the selected database */
   uint64_t now_ms;    /* by the primary's clock */
@@ -254,7 +255,6 @@ static bool note_refusal(struct replay *r, struct group_op *op, const struct res
   const enum guard_refusal refusal = erased_keys_refusal(reply);
   if (refusal == REFUSED_AS_ERASED) report_erased(r, op);
   op->unfinished |= refusal == REFUSED_FOR_RECHECK;
-  op->done += refusal == NOT_REFUSED;
   return refusal != NOT_REFUSED;
 }
 
@@ -273,6 +273,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
     r->incomplete += !q->op->collection->skipped && !q->op->rejected;
     q->op->rejected = true;
+    q->op->done++;
     printf("%s ", value_type_name(q->op->collection->type));
     print_key(r, q->op);
     printf(": cannot replay one element: %.*s\n", (int)reply->text.len, (const char *)reply->text.data);
@@ -292,6 +293,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   case ASKED_WRITE:
     r->written += !q->op->counted;
     q->op->counted = true;
+    q->op->done++;
     break;
   case ASKED_RECORD:
   case ASKED_ELSE: break;
@@ -403,18 +405,32 @@ static int drop_erased(struct replay *r) {
 /* Writes the group, and keeps only the unfinished operations in it. */
 static int write_group(struct replay *r) {
   int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < r->n; i++)
-    if (r->op[i].write) rc = (r->op[i].collection ? write_collection : write_again)(r, &r->op[i]);
+  r->began_writing = true;
+  for (struct group_op *op = r->op; rc == DW_OK && op < r->op + r->n; op++) {
+    if (op->write) rc = (op->collection ? write_collection : write_again)(r, op);
+    op->all_sent = rc == DW_OK;
+  }
   if (rc || (rc = await(r))) return rc;
   const size_t n = r->n;
   r->n = 0;
   for (struct group_op *op = r->op; op < r->op + n; op++) {
     if (!op->unfinished || op->erased) continue;
-    op->unfinished = false;
+    op->unfinished = op->all_sent = false;
     op->sent = 0;
     r->op[r->n++] = *op;
   }
   return DW_OK;
+}
+
+/* After an error, the primary may also have run commands whose replies were not read. */
+static void report_unconfirmed(struct replay *r) {
+  for (const struct group_op *op = r->op; op < r->op + r->n; op++) {
+    if (!op->write || op->erased || (op->all_sent && op->done == op->sent)) continue;
+    r->written -= op->counted;
+    printf("%s: ", op->sent || op->done ? "may be written partly or not at all" : "not written");
+    print_key(r, op);
+    putchar('\n');
+  }
 }
 
 static int flush(struct replay *r) {
@@ -428,6 +444,7 @@ static int flush(struct replay *r) {
     if (rc == DW_OK && attempt) rc = drop_erased(r);
     if (rc == DW_OK) rc = write_group(r);
   }
+  if (rc && !r->dry_run) report_unconfirmed(r);
   r->n = 0;
   r->bytes.len = 0;
   return rc;
@@ -518,6 +535,9 @@ static int replay_file(const char *file, const char *to, bool dry_run, bool only
     buf_free(&r->planned_erasures);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
            dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
+    if (rc && r->began_writing)
+      printf("The replay has stopped. Do not run it again, because that would repeat its increments and list elements. "
+             "--dry-run lists all keys; apply those that are unfinished or missing above by hand\n");
     if (names.erased.len)
       printf("%zu commits were skipped because they name erased keys\n", names.erased.len / sizeof(dw_lsn));
     if (r->incomplete)

@@ -26,7 +26,7 @@ def relay_to(node, before, action):
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self):
-            with socket.create_connection((HOST, node.resp)) as server:
+            with contextlib.suppress(ConnectionError), socket.create_connection((HOST, node.resp)) as server:
                 while data := (ready := select.select([self.request, server], [], [])[0][0]).recv(1 << 16):
                     if before in data and first.acquire(blocking=False):
                         action()
@@ -88,6 +88,15 @@ def a_replay_continues_where_the_primary_cannot_tell(old, new):
     with relay_to(new, b"003000" * 10, erase_and_forget) as address:
         says(dabbawal("diverged", "replay", file, "--to", address), "3 keys written", "1 skipped")
     assert new.call("MGET", "a", "y", "z") == ["1", "2", None] and new.call("LRANGE", "list", 0, -1) == elements
+
+
+def a_replay_that_fails_names_its_unfinished_keys(old, new):
+    """The counters fill the first group of writes."""
+    file = diverge(old, new, lambda node: node.pipeline(*(f"INCRBY counter:{i} 1" for i in range(128)), "RPUSH list a b"))
+    with relay_to(new, b"RPUSH", new.kill) as address:
+        said = dabbawal("diverged", "replay", file, "--to", address, code=None)
+    says(said, 'may be written partly or not at all: "list"', "128 keys written", "Do not run it again")
+    assert said.count("not at all") == 1 and len(new.start().call("KEYS", "counter:*")) == 128, said
 
 
 def a_replay_stops_writing_erased_keys(old, new):
@@ -222,4 +231,5 @@ play(a_replay_stops_writing_erased_keys, a_restore_of_keys_stops_writing_erased_
      an_erasure_covers_the_temporary_key_of_a_large_collection, a_temporary_key_that_loses_elements_is_built_again,
      a_replay_continues_where_the_primary_cannot_tell, a_user_without_the_guard_gets_a_warning,
      the_guard_refuses_only_keys_that_were_erased_since_its_mark, the_guard_grants_no_permission,
-     a_guarded_command_has_its_own_events_and_replies, a_restore_continues_where_the_primary_cannot_tell)
+     a_guarded_command_has_its_own_events_and_replies, a_restore_continues_where_the_primary_cannot_tell,
+     a_replay_that_fails_names_its_unfinished_keys)
