@@ -55,9 +55,9 @@ enum fate {
 
 struct item {
   size_t at, klen, vlen; /* key and value in `bytes`; a collection's value is its DUMP payload, or empty if too large */
-  bool collection, in_pieces;
   uint64_t deadline_ms;
   enum fate fate;
+  bool collection, in_pieces;
 };
 
 struct run {

@@ -40,12 +40,12 @@ def relay_to(node, before, action):
             relay.shutdown()
 
 
-def erasing_relay(node, *words, before=b"PEXPIRETIME", target=None):
-    """By default, the erasure comes after the first keys were checked, and before they are written."""
+def erasing_relay(node, target=None):
+    """The erasure comes after the first keys were checked, and before they are written."""
     def action():
-        erase(node, *words or ("--prefix", "customer:"))
+        erase(node, "--prefix", "customer:")
         await_complete(node)
-    return relay_to(target or node, before, action)
+    return relay_to(target or node, b"PEXPIRETIME", action)
 
 
 def write_keys(node):
@@ -113,8 +113,8 @@ def copy_and_flush(node):
     node.start().call("FLUSHALL")
 
 
-def restore_during_an_erasure(node, target):
-    with erasing_relay(node, target=target) as address:
+def restore_through(relay, node):
+    with relay as address:
         said = dabbawal("restore", "copy", "--keys", "", "--into", address)
     says(said, f"{KEYS + 3} keys have been erased", f"{KEYS} keys were missing")
     assert_outcome(node, said)
@@ -123,7 +123,7 @@ def restore_during_an_erasure(node, target):
 def a_restore_of_keys_stops_writing_erased_keys(node):
     write_keys(node.start())
     copy_and_flush(node)
-    restore_during_an_erasure(node, node)
+    restore_through(erasing_relay(node), node)
 
 
 def a_restore_continues_where_the_primary_cannot_tell(node):
@@ -134,16 +134,13 @@ def a_restore_continues_where_the_primary_cannot_tell(node):
     write_keys(node.start())
     node.set("other:0:dabbawal-restore", "left by an interrupted run")
     copy_and_flush(node)
-    with relay_to(node, b"PEXPIRETIME", erase_and_forget) as address:
-        said = dabbawal("restore", "copy", "--keys", "", "--into", address)
-    says(said, f"{KEYS + 3} keys have been erased", f"{KEYS} keys were missing")
-    assert_outcome(node, said)
+    restore_through(relay_to(node, b"PEXPIRETIME", erase_and_forget), node)
 
 
 def a_restore_through_the_router_stops_too(node):
     write_keys(node.start())
     copy_and_flush(node)
-    restore_during_an_erasure(node, Router(node.processes, node).start())
+    restore_through(erasing_relay(node, target=Router(node.processes, node).start()), node)
 
 
 def copy_a_large_hash(node):
