@@ -93,7 +93,7 @@ def verify_erased(name, place, text):
 
 def other_clusters_are_named(region, report):
     """An erasure does not reach the backups of the clusters from before a restore, so its report must list them."""
-    named = {cluster["cluster_id"] for cluster in report["other_clusters"]}
+    named = {cluster["cluster_id"] for cluster in report.get("other_clusters", ())}  # the last release has no such list
     verify(STATUS, named == set(region.earlier_clusters) or report["archive_error"],
            f"an erasure names the other clusters {sorted(named)}, but the archive has {region.earlier_clusters}")
 

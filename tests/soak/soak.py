@@ -163,7 +163,7 @@ def main(arguments):
         options.names.remove("upgrade")
     print(f"Seed {options.seed}. Known faults that are switched off:", *(f"  {name}: {KNOWN_FAULTS[name]}" for name in options.tolerated), sep="\n")
 
-    with new_world(options, old_programs if "upgrade" in options.names else None) as world:
+    with new_world(options, old_programs or None) as world:
         sampler, began, number, name, result = Sampler(world, options.samples), time.monotonic(), 0, "set-up", "FAILED"
         sampler.start()
         try:
