@@ -78,8 +78,8 @@ uint64_t erasures_evidence_ms(dw_engine *e, struct hash128 *id) {
   return usable ? s.last_ms : 0;
 }
 
-/* An erasure that was applied again from the archive is recorded at a new time, but usually keeps that of its request.
- */
+/* For a follower that sends no id. An erasure that was applied again from the archive is recorded at a new time, but it
+ * usually keeps the time of its request. */
 static bool lacks_erasure_of_time(dw_engine *e, uint64_t recorded_ms) {
   struct erasure_set own = {0};
   bool lacks = erasures_changed(e, NULL, &(dw_lsn){0}, &own) == DW_OK;
