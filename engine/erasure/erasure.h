@@ -3,7 +3,7 @@
  *   erase.c      dw_erase deletes the keys and logs the record (record.h, table.c)
  *   filter.c     keeps erased data from the readers of old data (interface/filter.h)
  *   recent.c     refuses a write of old data if its key has just been erased
- *   log_search.c finds the erasures for it that no engine has applied
+ *   log_search.c finds the erasures that are in a log and not yet in a store
  *   job.c        the background job; on the primary it carries out the decisions of progress.h
  *   cleanup.c    deletes the other records that hold the keys; linked_keys.c has the part for linked keys
  *   later_writes.c  finds what a restore must keep of erased keys

@@ -109,14 +109,30 @@ static int load_one(const struct keyspace *k, const struct hash128 *id, struct e
   return rc ? rc : erasure_set_add(set, &r);
 }
 
+/* A cluster that goes back to data from before a link no longer knows that the link's keys are linked, although the
+ * puller still has them. */
+static bool may_cover_lost_link(const struct erasure *r, const struct merge_state *s) {
+  EACH_ROW(row, &s->settings, ROW_LINKED) {
+    const struct slice prefix = row_prefix(row);
+    if (r->recorded_lsn >= row->origin.id && r->recorded_lsn < row->holder &&
+        erasure_may_match(r, (dw_bytes){prefix.data, prefix.n}))
+      return true;
+  }
+  return false;
+}
+
 int erasure_each_unpurged_cluster(dw_engine *e, const struct hash128 *id, unpurged_cluster_fn visit, void *arg) {
   struct unpurged_clusters u = {.visit = visit, .arg = arg};
   struct keyspace k = {0};
   struct erasure_set set = {0};
   int rc = dw_snapshot_create(e, NULL, &k.snapshot);
   if (rc == DW_OK) rc = id ? load_one(&k, id, &set) : erasures_changed(e, k.snapshot, &(dw_lsn){0}, &set);
-  for (size_t i = 0; i < erasure_set_count(&set); i++) u.linked += erasure_set_at(&set, i)->linked;
-  if (rc == DW_OK && u.linked) rc = merge_state_read(e, &k, &u.state);
+  if (rc == DW_OK && erasure_set_count(&set)) rc = merge_state_read(e, &k, &u.state);
+  for (size_t i = 0; i < erasure_set_count(&set); i++) {
+    struct erasure *r = erasure_set_at(&set, i);
+    r->linked = r->linked || may_cover_lost_link(r, &u.state);
+    u.linked += r->linked;
+  }
   dw_snapshot_destroy(k.snapshot);
   EACH_ROW(row, &u.state.progress, ROW_NAME) {
     const uint64_t count = row->holder == u.state.cluster ? 0 : count_unpurged(&set, row->holder);
@@ -194,13 +210,8 @@ bool linked_drop_older(const struct merge_state *s, const struct merge_rows *nam
   return dropped;
 }
 
-struct removal;
-/* Returns true if a key that stays must be reported as not erased. */
-typedef bool is_kept_fn(const struct removal *, const struct erasure *);
-
 struct removal {
   struct loaded loaded;
-  is_kept_fn *is_kept;
   bool also_own_erasures, counts, changed;
   bool overwritten; /* another cluster has replaced a write of this one, possibly with a value that is made from it */
 };
@@ -256,7 +267,7 @@ static void drop_for(void *arg, struct erasure *r) {
   const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
   if (!r->remote && !x->also_own_erasures) return;
   if (!r->cleaned_lsn) x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
-  r->kept_keys += x->is_kept(x, r);
+  r->kept_keys += x->also_own_erasures ? holds_lost_write(x, r) : may_hold_erased_data(x, r);
   r->keys += x->counts && was_shown && shown->kind == MERGE_NO_VERSION;
 }
 
@@ -264,8 +275,7 @@ static void drop_for(void *arg, struct erasure *r) {
  * beat a newer write. */
 static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key,
                         bool also_own_erasures) {
-  struct removal x = {.also_own_erasures = also_own_erasures,
-                      .is_kept = also_own_erasures ? holds_lost_write : may_hold_erased_data};
+  struct removal x = {.also_own_erasures = also_own_erasures};
   struct loaded *l = &x.loaded;
   int rc = load(c, v, record_key, l);
   /* After a change of the rule, the key may still show a value that loses now. */

@@ -15,11 +15,11 @@ static bool is_withheld(const struct erasure *r, const struct erasure_export *x)
          (r->earlier_peers || (r->purged_ms && r->recorded_lsn <= x->start_lsn));
 }
 
-/* A cluster that goes back to data from before a link no longer knows that the link's keys are linked. Its erasures of
- * them are then not marked as linked, although the puller still has the keys. Returns true for such an erasure.
+/* Returns true for an erasure that is not marked as linked only because this cluster had lost the puller's link.
  *
  * A record lets its reader test guesses of the key. So an erasure qualifies only if the puller already knew this
- * cluster at the time of the request, or if it was recorded after the point where their histories may have diverged. */
+ * cluster at the time of the request, or if it is known to be recorded after their histories diverged. The status names
+ * the puller for the others (erasure_each_unpurged_cluster). */
 static bool covers_lost_link(const struct erasure *r, const struct merge_state *s, const struct erasure_export *x,
                              const struct merge_rows *puller_progress) {
   const struct merge_prefixes p = x->prefixes;
@@ -27,7 +27,8 @@ static bool covers_lost_link(const struct erasure *r, const struct merge_state *
   for (size_t i = 0; i < p.count; i++) {
     const struct merge_row *linked = merge_rows_match(&s->settings, ROW_LINKED, slice_of_bytes(p.at[i]));
     if (!linked || r->recorded_lsn >= linked->holder || !erasure_may_match(r, p.at[i])) continue;
-    if (had_met || (x->has_lost_commits && r->recorded_lsn >= linked->origin.id)) return true;
+    const dw_lsn first_lost = linked->origin.id; /* 1 if it is unknown */
+    if (had_met || (x->has_lost_commits && first_lost > 1 && r->recorded_lsn >= first_lost)) return true;
   }
   return false;
 }

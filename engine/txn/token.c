@@ -20,9 +20,7 @@ int dw_token_make(dw_token *t) {
   const uint64_t ms = env->ops->wall_ns(env) / 1000000u;
   int rc = env->ops->random(env, made.bytes, sizeof made.bytes);
   if (rc) return rc;
-  token_set_ms(&made, ms);
-  made.bytes[6] = (uint8_t)(0x70 | (made.bytes[6] & 0x0f));
-  made.bytes[8] = (uint8_t)(0x80 | (made.bytes[8] & 0x3f));
+  token_stamp(&made, ms);
   *t = made;
   return DW_OK;
 }

@@ -109,6 +109,12 @@ static inline uint64_t token_ms(const uint8_t token[TOKEN_BYTES]) {
 static inline void token_set_ms(dw_token *t, uint64_t ms) {
   for (int i = 0; i < 6; i++) t->bytes[i] = (uint8_t)(ms >> (40 - 8 * i));
 }
+/* Turns 16 random bytes into a version 7 UUID of this time. */
+static inline void token_stamp(dw_token *t, uint64_t ms) {
+  token_set_ms(t, ms);
+  t->bytes[6] = (uint8_t)(0x70 | (t->bytes[6] & 0x0f));
+  t->bytes[8] = (uint8_t)(0x80 | (t->bytes[8] & 0x3f));
+}
 /* Like dw_fail, for a token or id that is refused because of when it was made. */
 #define token_fail_stale(...) dw_fail_reason(dw_fail(DW_STALE, __VA_ARGS__), REASON_ID_TIME)
 

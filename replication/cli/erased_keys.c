@@ -11,9 +11,11 @@
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/error_reply.h"
+#include "wal/base/hash.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 60000u
+#define ATTEMPTS_MAX 10u
 #define REPLY_BYTES (ERASED_KEYS_MAX * 128u)
 
 static int cannot_ask(const struct erased_keys *x) {
@@ -47,17 +49,21 @@ static int refuse(const struct erased_keys *x) {
                  x->address);
 }
 
-/* An older release tells only a user with the monitor permission whether it has erasures. */
-static int check_older_release(struct erased_keys *x) {
+/* Returns -1 if the primary does not tell this user, who then lacks the monitor permission. */
+static int count_erasures(const struct erased_keys *x) {
   cJSON *list = NULL;
+  const int rc = cli_request_json(x->address, TIMEOUT_MS, "DW.ERASE LIST", &list);
+  const int count = rc == DW_OK ? cJSON_GetArraySize(list) : dw_error_reason() == REASON_UNKNOWN_COMMAND ? 0 : -1;
+  cJSON_Delete(list);
+  return count;
+}
+
+static int check_older_release(struct erased_keys *x) {
   if (x->listed) return DW_OK;
   x->listed = true;
-  const int rc = cli_request_json(x->address, TIMEOUT_MS, "DW.ERASE LIST", &list);
-  const bool any = rc == DW_OK && cJSON_GetArraySize(list) > 0;
-  const bool unknown = rc && (x->denied || dw_error_reason() != REASON_UNKNOWN_COMMAND);
-  cJSON_Delete(list);
-  if (any && x->denied) return refuse(x);
-  if (any || unknown)
+  x->listed_count = count_erasures(x);
+  if (x->listed_count > 0 && x->denied) return refuse(x);
+  if (x->listed_count)
     cli_wrong(x->command,
               "warning: %s runs an older release %s, so this command may bring erased keys back; erase them again "
               "afterwards",
@@ -65,19 +71,11 @@ static int check_older_release(struct erased_keys *x) {
   return DW_OK;
 }
 
-static int ask_for_any_erasure(struct erased_keys *x) {
-  return exchange(x, 1, (const void *[]){"DW.ERASED"}, (size_t[]){strlen("DW.ERASED")});
-}
-
-static bool has_no_erasure(const struct erased_keys *x) {
-  return x->reply->text.len == 1 && x->reply->text.data[0] == '0';
-}
-
 /* Succeeds if the cluster has no erasure, so that the answers do not matter. */
 static int check_denied(struct erased_keys *x) {
-  const int rc = ask_for_any_erasure(x);
+  const int rc = exchange(x, 1, (const void *[]){"DW.ERASED"}, (size_t[]){strlen("DW.ERASED")});
   if (rc || x->reply->has_error) return rc ? rc : check_older_release(x);
-  return has_no_erasure(x) ? DW_OK : refuse(x);
+  return x->reply->text.len == 1 && x->reply->text.data[0] == '0' ? DW_OK : refuse(x);
 }
 
 static bool parse_answers(const struct resp_reader *reply, size_t count, struct last_erasure *answers) {
@@ -104,55 +102,67 @@ static int fetch_mark(struct erased_keys *x) {
   return length || reason == REASON_UNKNOWN_COMMAND || reason == REASON_PERMISSION_DENIED ? DW_OK : cannot_ask(x);
 }
 
-int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
+static int request(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
   const void *argv[1 + ERASED_KEYS_MAX] = {"DW.ERASED"};
   size_t argl[1 + ERASED_KEYS_MAX] = {strlen(argv[0])};
-  memset(answers, 0, count * sizeof *answers);
-  if (!count || x->older_release) return DW_OK;
   for (size_t i = 0; i < count; i++) argv[1 + i] = keys[i].data, argl[1 + i] = keys[i].n;
-  int rc = fetch_mark(x);
-  if (rc || (rc = exchange(x, 1 + count, argv, argl))) return rc;
+  const int rc = exchange(x, 1 + count, argv, argl);
+  if (rc) return rc;
   if (x->reply->has_error) return x->denied ? check_denied(x) : check_older_release(x);
   if (parse_answers(x->reply, count, answers)) return DW_OK;
   return dw_fail(DW_CORRUPT, "%s sent an invalid reply to DW.ERASED", x->address);
 }
 
-int erased_keys_guard(struct erased_keys *x, struct slice command, struct buf *out) {
-  static const char name[] = "DW.UNLESSERASED";
-  char head[sizeof x->mark + 64], *end;
-  x->wrote_unguarded |= !x->mark[0];
-  if (!x->mark[0]) return buf_append(out, command.data, command.n);
-  const size_t argc = strtoul((const char *)command.data + 1, &end, 10);
-  const size_t count_bytes = (size_t)((const uint8_t *)end - command.data) + 2;
-  const int n = snprintf(head, sizeof head, "*%zu\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n", 2 + argc, strlen(name), name,
-                         strlen(x->mark), x->mark);
-  const int rc = buf_append(out, head, (size_t)n);
-  return rc ? rc : buf_append(out, command.data + count_bytes, command.n - count_bytes);
+/* Repeats the last request if its keys were written without the guard. An erasure may have come before the writes. */
+static int check_unguarded_writes(struct erased_keys *x) {
+  struct slice keys[ERASED_KEYS_MAX] = {0};
+  struct last_erasure answers[ERASED_KEYS_MAX];
+  size_t count = 0;
+  if (!x->wrote_unguarded || x->older_release) return DW_OK;
+  for (size_t at = 0, n; at < x->asked.len; at += sizeof n + n) {
+    memcpy(&n, x->asked.data + at, sizeof n);
+    keys[count++] = (struct slice){x->asked.data + at + sizeof n, n};
+  }
+  memset(answers, 0, sizeof answers);
+  const int rc = request(x, keys, count, answers);
+  x->may_have_undone_erasure |= rc || hash64(answers, count * sizeof *answers) != x->answers_hash;
+  x->wrote_unguarded = false;
+  return rc;
 }
 
-int erased_keys_guard_words(struct erased_keys *x, size_t argc, const void *const *argv, const size_t *argl,
-                            struct buf *out) {
-  struct buf command = {0};
-  int rc = resp_command_append(&command, argc, argv, argl);
-  if (rc == DW_OK) rc = erased_keys_guard(x, (struct slice){command.data, command.len}, out);
-  buf_free(&command);
+int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t count, struct last_erasure *answers) {
+  memset(answers, 0, count * sizeof *answers);
+  if (!count || x->older_release) return DW_OK;
+  int rc = check_unguarded_writes(x);
+  if (rc == DW_OK) rc = fetch_mark(x);
+  if (rc == DW_OK) rc = request(x, keys, count, answers);
+  if (rc || x->mark[0]) return rc;
+  x->answers_hash = hash64(answers, count * sizeof *answers);
+  x->asked.len = 0;
+  for (size_t i = 0; rc == DW_OK && i < count; i++)
+    if ((rc = buf_append(&x->asked, &keys[i].n, sizeof keys[i].n)) == DW_OK)
+      rc = buf_append(&x->asked, keys[i].data, keys[i].n);
   return rc;
+}
+
+int erased_keys_guard(struct erased_keys *x, struct buf *out, size_t at) {
+  x->wrote_any = true;
+  x->wrote_unguarded |= !x->mark[0];
+  return x->mark[0] ? cli_wrap_command(out, at, "DW.UNLESSERASED", x->mark, strlen(x->mark)) : DW_OK;
+}
+
+int erased_keys_may_try(unsigned attempt) {
+  if (attempt < ATTEMPTS_MAX) return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "the same writes had to be repeated %u times, because of erasures, failovers or deletes by other "
+                 "clients",
+                 ATTEMPTS_MAX);
 }
 
 enum guard_refusal erased_keys_refusal(const struct resp_reader *reply) {
   if (reply->kind != '-') return NOT_REFUSED;
   if (resp_reader_begins(reply, "ERASED ")) return REFUSED_AS_ERASED;
   return resp_reader_begins(reply, "RECHECK ") ? REFUSED_FOR_RECHECK : NOT_REFUSED;
-}
-
-static void warn_of_unguarded_writes(struct erased_keys *x) {
-  const struct dw_message why = dw_error_keep();
-  if (ask_for_any_erasure(x) || !has_no_erasure(x))
-    cli_wrong(x->command,
-              "warning: %s runs an older release, or denies DW.ERASUREMARK or DW.UNLESSERASED to this user. If keys "
-              "were erased while this command ran, it may have brought them back; erase them again",
-              x->address);
-  (void)dw_fail_again(DW_INVALID, &why);
 }
 
 struct listed_record {
@@ -183,9 +193,19 @@ bool erased_keys_find_record(struct erased_keys *x, const char *id, dw_point *po
   return r != NULL;
 }
 
-void erased_keys_close(struct erased_keys *x) {
-  if (x->wrote_unguarded && !x->listed) warn_of_unguarded_writes(x);
+bool erased_keys_close(struct erased_keys *x) {
+  const struct dw_message why = dw_error_keep();
+  (void)check_unguarded_writes(x);
+  if (x->listed && x->wrote_any && x->listed_count >= 0)
+    x->may_have_undone_erasure |= count_erasures(x) != x->listed_count;
+  if (x->may_have_undone_erasure)
+    cli_wrong(x->command,
+              "keys may have been erased while this command was writing them, so their old values may be back. Repeat "
+              "the erasures of that time. A current primary prevents this for a user who may run DW.ERASUREMARK and "
+              "DW.UNLESSERASED");
+  buf_free(&x->asked);
   buf_free(&x->records);
   resp_client_close(x->client);
-  x->client = NULL;
+  (void)dw_fail_again(DW_INVALID, &why);
+  return !x->may_have_undone_erasure;
 }

@@ -1,6 +1,11 @@
 /* See request.h. */
 #include "replication/cli/request.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/collections/encoding.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/server/config/config.h"
@@ -29,6 +34,14 @@ int cli_queue(struct resp_client *client, size_t argc, const void *const *argv, 
   if (rc == DW_OK) rc = resp_client_queue(client, command.data, command.len);
   buf_free(&command);
   return rc;
+}
+
+int cli_wrap_command(struct buf *out, size_t at, const char *name, const void *argument, size_t bytes) {
+  char head[128], *end;
+  const size_t argc = strtoul((const char *)out->data + at + 1, &end, 10);
+  const int n = snprintf(head, sizeof head, "*%zu\r\n$%zu\r\n%s\r\n$%zu\r\n", 2 + argc, strlen(name), name, bytes);
+  const struct slice parts[] = {{(const uint8_t *)head, (size_t)n}, {argument, bytes}};
+  return buf_splice(out, at, (size_t)((uint8_t *)end - out->data) - at, parts, 2); /* keeps the CRLF after the count */
 }
 
 const char *cli_address(struct cli_call *c, const char *node) {

@@ -17,6 +17,8 @@ int cli_request(const char *address, unsigned timeout_ms, const char *request, s
 /* The caller deletes *value. It is NULL after an error, and also if the reply is not JSON. */
 int cli_request_json(const char *address, unsigned timeout_ms, const char *request, cJSON **value);
 int cli_queue(struct resp_client *, size_t argc, const void *const *argv, const size_t *argl);
+/* Puts a command's name and one argument in front of the last RESP command in `out`, which begins at `at`. */
+int cli_wrap_command(struct buf *out, size_t at, const char *name, const void *argument, size_t bytes);
 
 /* Like cli_node, but prints the error, and the call owns the result. Use it at most once in a call. */
 const char *cli_address(struct cli_call *, const char *node);

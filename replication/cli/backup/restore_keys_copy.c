@@ -115,8 +115,9 @@ static int ask_about(struct run *r, const char *command, const void *key, size_t
 }
 
 static int ask_to_write(struct run *r, size_t argc, const void *const *argv, const size_t *argl) {
-  r->asked++;
-  return erased_keys_guard_words(&r->primary, argc, argv, argl, &r->out);
+  const size_t at = r->out.len;
+  const int rc = ask(r, argc, argv, argl);
+  return rc ? rc : erased_keys_guard(&r->primary, &r->out, at);
 }
 
 /* Sends the queued commands, and passes each reply to `hear`, which may be NULL. */
@@ -253,7 +254,8 @@ static int exchange_pieces(struct run *r) {
 static int send_piece(void *arg, const uint8_t *command, size_t n) {
   struct run *r = arg;
   if (r->temporary.incomplete) return DW_OK;
-  const int rc = erased_keys_guard(&r->primary, (struct slice){command, n}, &r->out);
+  int rc = buf_append(&r->out, command, n);
+  if (rc == DW_OK) rc = erased_keys_guard(&r->primary, &r->out, r->out.len - n);
   r->asked++;
   return rc || (r->asked < GROUP_KEYS && r->out.len < GROUP_BYTES) ? rc : exchange_pieces(r);
 }
@@ -295,10 +297,6 @@ static int build_and_rename(struct run *r, struct collection *c) {
   return rc ? rc : exchange(r, NULL);
 }
 
-static int give_up(void) {
-  return dw_fail(DW_CONFLICT, "erasures or other clients have disturbed the same writes %u times", GUARDED_ATTEMPTS);
-}
-
 /* Sets *fate unless the attempt must be repeated. */
 static int try_in_pieces(struct run *r, const struct item *i, struct collection *c, enum fate *fate) {
   struct last_erasure last;
@@ -314,9 +312,9 @@ static int try_in_pieces(struct run *r, const struct item *i, struct collection 
   return rc;
 }
 
-/* Clients never see a partial collection under the key. The temporary key has the same prefix, so the same permissions
- * cover it, and the next run replaces one that an interrupted run has left. A prefix can cover the temporary key and
- * not the key itself, so an erasure may only make the work begin again. */
+/* Clients never see a partial collection under the key. The temporary key is the key with a suffix, so a permission for
+ * a prefix covers both. The next run replaces one that an interrupted run has left. An erasure of a longer prefix
+ * covers only the temporary key, so a refused piece makes the work begin again. */
 static int put_in_pieces(struct run *r, const struct item *i) {
   enum fate fate = FATES;
   struct collection c;
@@ -325,7 +323,7 @@ static int put_in_pieces(struct run *r, const struct item *i) {
   if (rc == DW_OK) rc = buf_append(&r->temporary.name, c.key.data, c.key.n);
   if (rc == DW_OK) rc = buf_append(&r->temporary.name, RESTORE_SUFFIX, strlen(RESTORE_SUFFIX));
   for (unsigned attempt = 0; rc == DW_OK && fate == FATES; attempt++)
-    rc = attempt == GUARDED_ATTEMPTS ? give_up() : try_in_pieces(r, i, &c, &fate);
+    if ((rc = erased_keys_may_try(attempt)) == DW_OK) rc = try_in_pieces(r, i, &c, &fate);
   if (rc == DW_OK) r->count[fate]++;
   collection_close(&c);
   return rc;
@@ -355,7 +353,7 @@ static int drop_erased(struct run *r) {
 static int put_items(struct run *r) {
   int rc = DW_OK;
   for (unsigned attempt = 0; rc == DW_OK && r->n; attempt++) {
-    if (attempt) rc = attempt == GUARDED_ATTEMPTS ? give_up() : drop_erased(r);
+    if (attempt && (rc = erased_keys_may_try(attempt)) == DW_OK) rc = drop_erased(r);
     for (size_t k = 0; rc == DW_OK && k < r->n; k++)
       rc = (r->items[k].collection ? ask_restore : ask_set)(r, &r->items[k]);
     r->n = 0;
@@ -586,7 +584,7 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
     code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
                     opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");
   resp_client_close(r->client);
-  erased_keys_close(&r->primary);
+  if (!erased_keys_close(&r->primary) && code == EXIT_OK) code = EXIT_RUNTIME;
   erasure_filter_destroy(r->erasures);
   dw_snapshot_destroy(r->snapshot);
   (void)dw_close(r->then);

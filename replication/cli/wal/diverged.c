@@ -107,8 +107,9 @@ static int show(const char *path, bool values) {
 }
 
 static struct {
-  const char *to, *primary, *timeout;
-  bool values, dry_run, only_missing;
+  struct replay_options replay;
+  const char *primary, *timeout;
+  bool values;
 } flag;
 
 static int finish(const struct cli_call *c, int rc) {
@@ -125,13 +126,15 @@ static int read_file(struct cli_call *c) {
   const char *path = c->word[1];
   struct key_ring *keys = NULL;
   int rc = cli_open_keys(path, &keys);
-  if (rc == DW_OK) rc = flag.to ? cli_replay(path, flag.to, flag.dry_run, flag.only_missing) : show(path, flag.values);
+  if (rc == DW_OK) rc = flag.replay.to ? cli_replay(path, &flag.replay) : show(path, flag.values);
   key_ring_close(keys);
   return finish(c, rc);
 }
 
 static int run_replay(struct cli_call *c) {
-  return flag.to ? read_file(c) : cli_fail("diverged", EXIT_CONFIG, "replay: --to HOST:PORT is needed");
+  if (flag.replay.resume && flag.replay.dry_run)
+    return cli_fail("diverged", EXIT_CONFIG, "replay: --resume cannot be used with --dry-run");
+  return flag.replay.to ? read_file(c) : cli_fail("diverged", EXIT_CONFIG, "replay: --to HOST:PORT is needed");
 }
 
 /* ---- rejoin ------------------------------------------------------------------------------------ */
@@ -202,9 +205,10 @@ cli_table cli_diverged = {
   {"diverged", "replay", "FILE --to HOST:PORT", 2, 2, run_replay, CLI_DIALS, "apply a DIR/diverged file to the primary",
    "Applies the writes that are saved in a file in DIR/diverged to a primary. Only the last operation on each key is "
    "applied. For each key, the command reports whether the primary lacked it, had the same value or had another.",
-   FLAGS(OPTION("--to", "HOST:PORT", flag.to, "the primary's --resp port"),
-         SWITCH("--dry-run", flag.dry_run, "report what would be written, but write nothing"),
-         SWITCH("--only-missing", flag.only_missing, "write only keys that do not exist on the primary"))},
+   FLAGS(OPTION("--to", "HOST:PORT", flag.replay.to, "the primary's --resp port"),
+         SWITCH("--dry-run", flag.replay.dry_run, "report what would be written, but write nothing"),
+         SWITCH("--only-missing", flag.replay.only_missing, "write only keys that do not exist on the primary"),
+         OPTION("--resume", "ID", flag.replay.resume, "continue the interrupted replay that printed this id"))},
   {0}};
 
 cli_table cli_rejoin = {

@@ -4,6 +4,11 @@
 
 #include <stdbool.h>
 
-int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing);
+struct replay_options {
+  const char *to;
+  const char *resume; /* the id of an interrupted run, or NULL */
+  bool dry_run, only_missing;
+};
+int cli_replay(const char *file, const struct replay_options *);
 
 #endif

@@ -297,27 +297,36 @@ void lost_collection_count(const struct lost_collection *l, uint64_t *written, u
 struct writer {
   struct load_command out; /* keeps the first error, after which nothing is sent */
   const char *name;        /* of the command that is being built */
-  bool may_fail;
+  struct lost_command command;
+  bool replaces;
   struct slice key;
   lost_command_fn send;
   void *arg;
 };
 
 static int send_command(void *arg, const uint8_t *bytes, size_t n) {
-  const struct writer *w = arg;
-  return w->send(w->arg, w->may_fail, bytes, n);
+  struct writer *w = arg;
+  w->command.bytes = (struct slice){bytes, n};
+  return w->send(w->arg, &w->command);
 }
 
-static void finish(struct writer *w, bool may_fail) {
-  w->may_fail = may_fail;
+static void finish(struct writer *w) {
   if (w->out.argc) w->out.rc = load_command_send(&w->out);
+  w->command = (struct lost_command){0};
   w->name = NULL;
+}
+
+/* Finishes a command that adds or increments an element. A replaced collection can be written again as a whole. */
+static void finish_element(struct writer *w, struct slice name, bool may_fail) {
+  w->command.may_fail = may_fail;
+  if (!w->replaces) w->command.element = name;
+  finish(w);
 }
 
 /* Continues the current command if it is the same and has room. */
 static void begin(struct writer *w, const char *name) {
   if (w->name == name && w->out.argc < COMMAND_ARGS && w->out.bytes.len < COMMAND_BYTES) return;
-  finish(w, false);
+  finish(w);
   w->name = name;
   load_command_word(&w->out, name);
   load_command_add(&w->out, w->key);
@@ -331,7 +340,7 @@ static void write_entry(struct writer *w, const struct treap_node *n) {
   begin(w, "XADD");
   load_command_word(&w->out, fate_of(n) == FATE_NEW_ID ? "*" : id);
   while (stream_take_string(&strings, &string)) load_command_add(&w->out, string);
-  finish(w, fate_of(n) != FATE_NEW_ID);
+  finish_element(w, name_of(n), fate_of(n) != FATE_NEW_ID);
 }
 
 static void write_field(struct writer *w, uint8_t type, enum fate fate, struct slice field, struct slice value) {
@@ -347,7 +356,13 @@ static void write_field(struct writer *w, uint8_t type, enum fate fate, struct s
   if (fate != FATE_DELETED && type == VALUE_ZSET) load_command_format(&w->out, "%.17g", zset_score_of(value));
   load_command_add(&w->out, field);
   if (fate != FATE_DELETED && type == VALUE_HASH) load_command_add(&w->out, value);
-  if (fate == FATE_INCREMENTED) finish(w, true);
+  if (fate == FATE_INCREMENTED) finish_element(w, field, true);
+}
+
+static void write_push(struct writer *w, const char *command, const struct treap_node *n) {
+  begin(w, command);
+  load_command_add(&w->out, value_of(n));
+  if (!w->replaces) finish_element(w, name_of(n), false);
 }
 
 /* Removals come last, so that the collection is not deleted in between and keeps its expiry time. */
@@ -359,23 +374,20 @@ static void write_elements(struct writer *w, const struct lost_collection *l) {
     if (l->type == VALUE_STREAM) {
       write_entry(w, n);
     } else if (l->type == VALUE_LIST) {
-      begin(w, "RPUSH");
-      load_command_add(&w->out, value_of(n));
+      write_push(w, "RPUSH", n);
     } else {
       write_field(w, l->type, fate, name_of(n), value_of(n));
     }
   }
   for (n = treap_last(all); n; n = treap_before(all, n->entry->data, n->entry->klen)) {
     if (fate_of(n) == FATE_DELETED) write_field(w, l->type, FATE_DELETED, name_of(n), value_of(n));
-    if (fate_of(n) != FATE_PUSHED_LEFT) continue;
-    begin(w, "LPUSH");
-    load_command_add(&w->out, value_of(n));
+    if (fate_of(n) == FATE_PUSHED_LEFT) write_push(w, "LPUSH", n);
   }
 }
 
 int lost_collection_write(const struct lost_collection *l, struct slice key, bool exists, lost_command_fn send,
                           void *arg) {
-  struct writer w = {.key = key, .send = send, .arg = arg};
+  struct writer w = {.replaces = l->replaces, .key = key, .send = send, .arg = arg};
   w.out = (struct load_command){.send = send_command, .arg = &w};
   if (l->replaces) begin(&w, "DEL");
   write_elements(&w, l);
@@ -385,7 +397,7 @@ int lost_collection_write(const struct lost_collection *l, struct slice key, boo
   } else if (l->sets_expiry && l->count) {
     begin(&w, "PERSIST");
   }
-  finish(&w, false);
+  finish(&w);
   buf_free(&w.out.bytes);
   return w.out.rc;
 }

@@ -35,8 +35,12 @@ struct lost_collection *lost_collections_find(const struct lost_collections *, s
 
 void lost_collection_count(const struct lost_collection *, uint64_t *written, uint64_t *removed);
 
-/* `may_fail` marks a command that the collection's current contents can make fail, such as an increment. */
-typedef int (*lost_command_fn)(void *arg, bool may_fail, const uint8_t *command, size_t n);
+struct lost_command {
+  struct slice bytes;
+  bool may_fail;        /* the collection's current contents can make it fail, as with an increment */
+  struct slice element; /* if `data` is not NULL, a second run would add this element or increment again */
+};
+typedef int (*lost_command_fn)(void *arg, const struct lost_command *);
 /* Passes the commands to `send`. `key` has no namespace byte here. `exists` is the state on the new primary. */
 int lost_collection_write(const struct lost_collection *, struct slice key, bool exists, lost_command_fn send,
                           void *arg);

@@ -7,6 +7,8 @@
  *  pass 2  Apply those operations in groups: GET the current value, report the change, then SET or DEL.
  *  last    Record the tokens of the replayed writes, so that a client's retry is not applied a second time.
  *
+ * An interrupted replay can be continued (replay_run.h).
+ *
  * A range delete removes only the keys that the file itself put earlier. Other keys in the range are left alone.
  *
  * A counter may have changed on the new primary, so its old value is useless. If a key was only incremented, the sum
@@ -37,6 +39,7 @@
 #include "replication/cli/wal/replay_copy.h"
 #include "replication/cli/wal/replay_erased.h"
 #include "replication/cli/wal/replay_plan.h"
+#include "replication/cli/wal/replay_run.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -62,7 +65,8 @@ struct group_op {
   bool linked;            /* a link may bring that increment back */
   size_t key, val;        /* offsets in replay.bytes */
   uint32_t klen, vlen;
-  bool there, write; /* the key exists on the primary; the operation is to be written */
+  bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
+  bool there, write;              /* the key exists on the primary; the operation is to be written */
 };
 
 /* A command that awaits its reply. */
@@ -72,6 +76,8 @@ struct question {
     ASKED_CONFIRMED,
     ASKED_RECORD,
     ASKED_TIME,
+    ASKED_WAS_MISSING,
+    ASKED_WAS_FINISHED,
     ASKED_DEADLINE,
     ASKED_VALUE,
     ASKED_TYPE,
@@ -84,20 +90,21 @@ struct question {
 
 struct replay {
   struct erased_keys erased;
+  struct replay_run run;
   struct buf planned_erasures; /* see replay_find_erased */
   const struct replay_plan *plan;
   struct resp_client *client;
   struct replay_tokens *names;
-  bool dry_run, only_missing, began_writing;
+  bool dry_run, only_missing, resumes, began_writing;
   bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
   uint8_t ns;         /* namespace of the selected database */
   uint64_t now_ms;    /* by the primary's clock */
-  struct question questions[4 * GROUP_OPS + 1];
-  struct buf bytes, guarded;
+  struct question questions[5 * GROUP_OPS + 1];
+  struct buf bytes, command;
   struct group_op op[GROUP_OPS];
   size_t n, answered, expected;
   struct group_op *writing; /* the collection whose commands are being sent */
-  uint64_t written, same, left, incomplete;
+  uint64_t written, same, left, incomplete, finished_earlier;
   size_t named; /* number of tokens looked up so far */
 };
 
@@ -114,7 +121,7 @@ static void report_increment(struct replay *r, struct group_op *op, bool there, 
   const bool number =
                  !there || (!reply->text_cut && counter_parse((const char *)reply->text.data, reply->text.len, &now)),
              fits = number && !__builtin_add_overflow(now, delta, &sum);
-  op->write = delta && fits && !op->linked && !(there && r->only_missing);
+  op->write = delta && fits && !op->linked && !(op->there && r->only_missing);
   r->same += !delta;
   r->left += delta && !op->write;
   r->written += op->write && r->dry_run;
@@ -140,13 +147,19 @@ static void report_token(struct replay_token *one, const struct resp_reader *rep
     printf("LSN %llu: skipped, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
 }
 
+static const char *why_expired(const struct group_op *op) {
+  return op->was_missing
+             ? "the key has expired. If the interrupted replay has left it without an expiry time, delete it"
+             : "the key has expired";
+}
+
 static void report_op(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
-  op->there = there;
+  op->there = there && !op->was_missing;
   if (deadline_passed(op->deadline_ms, r->now_ms)) {
     r->left++;
     printf("put ");
     print_key(r, op);
-    printf(": skipped, the key has expired\n");
+    printf(": skipped, %s\n", why_expired(op));
     return;
   }
   if (op->adds) {
@@ -196,13 +209,14 @@ static void report_collection(struct replay *r, struct group_op *op, const struc
   const char *name = value_type_name(l->type), *skipped = NULL;
   uint64_t written, removed;
   lost_collection_count(l, &written, &removed);
-  op->there = !resp_reader_begins(type, "none");
+  const bool exists = !resp_reader_begins(type, "none");
+  op->there = exists && !op->was_missing;
   const bool changes = written || (op->there && (removed || l->replaces || l->sets_expiry));
   if (deadline_passed(op->deadline_ms, r->now_ms))
-    skipped = "the key has expired";
+    skipped = why_expired(op);
   else if (changes && op->there && r->only_missing)
     skipped = "the key exists on the primary";
-  else if (changes && op->there && !l->replaces && !resp_reader_begins(type, name))
+  else if (changes && exists && !l->replaces && !resp_reader_begins(type, name))
     skipped = "the key has another type on the primary";
   op->write = changes && !skipped;
   r->left += skipped || (!changes && l->skipped);
@@ -271,21 +285,26 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     return DW_OK;
   }
   if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
-    r->incomplete += !q->op->collection->skipped && !q->op->rejected;
+    const struct lost_collection *l = q->op->collection;
+    r->incomplete += l && !l->skipped && !q->op->rejected;
     q->op->rejected = true;
     q->op->done++;
-    printf("%s ", value_type_name(q->op->collection->type));
+    printf("%s ", l ? value_type_name(l->type) : "counter");
     print_key(r, q->op);
-    printf(": cannot replay one element: %.*s\n", (int)reply->text.len, (const char *)reply->text.data);
+    printf(": cannot replay %s: %.*s\n", l ? "one element" : "the sum", (int)reply->text.len,
+           (const char *)reply->text.data);
     return DW_OK;
   }
   if (reply->kind == '-' && !(q->what == ASKED_VALUE && resp_reader_begins(reply, "WRONGTYPE")))
     return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
                    (const char *)reply->text.data);
+  if (q->op && q->op->was_finished) return DW_OK;
   switch (q->what) {
   case ASKED_CONFIRMED:
   case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;
   case ASKED_TIME: return take_time(r, reply);
+  case ASKED_WAS_MISSING: q->op->was_missing = reply->kind == ':'; break;
+  case ASKED_WAS_FINISHED: r->finished_earlier += q->op->was_finished = reply->kind == ':'; break;
   case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
   case ASKED_VALUE: report_op(r, q->op, reply->kind != '_', reply); break;
   case ASKED_TYPE: report_collection(r, q->op, reply); break;
@@ -318,9 +337,30 @@ static int select_database(struct replay *r, uint8_t ns) {
   return ask(r, (struct question){.what = ASKED_ELSE}, 2, (const void *[]){"SELECT", db}, (size_t[]){6, strlen(db)});
 }
 
+static struct slice key_of(const struct replay *r, const struct group_op *op) {
+  return (struct slice){r->bytes.data + op->key, op->klen};
+}
+
+static dw_token key_token(const struct replay *r, enum replay_fact fact, const struct group_op *op) {
+  return replay_run_token(&r->run, fact, op->ns, key_of(r, op), (struct slice){0});
+}
+
+static int ask_fact(struct replay *r, enum replay_fact fact, struct question q) {
+  const dw_token token = key_token(r, fact, q.op);
+  return ask(r, q, 2, (const void *[]){"DW.BOOKED", token.bytes}, (size_t[]){strlen("DW.BOOKED"), TOKEN_BYTES});
+}
+
+/* Returns true if the key takes several commands that depend on whether it existed before the first one. */
+static bool depends_on_first_look(const struct replay *r, const struct group_op *op) {
+  return r->run.id[0] && (op->adds || op->collection) && (op->deadline_ms || r->only_missing);
+}
+
 static int look(struct replay *r, struct group_op *op) {
   const void *key = r->bytes.data + op->key;
   int rc = select_database(r, op->ns);
+  if (rc == DW_OK && r->resumes) rc = ask_fact(r, KEY_FINISHED, (struct question){ASKED_WAS_FINISHED, op});
+  if (rc == DW_OK && r->resumes && depends_on_first_look(r, op))
+    rc = ask_fact(r, KEY_WAS_MISSING, (struct question){ASKED_WAS_MISSING, op});
   if (rc == DW_OK && op->collection)
     return ask(r, (struct question){ASKED_TYPE, op}, 2, (const void *[]){"TYPE", key}, (size_t[]){4, op->klen});
   if (rc == DW_OK)
@@ -329,22 +369,29 @@ static int look(struct replay *r, struct group_op *op) {
   return rc ? rc : ask(r, (struct question){ASKED_VALUE, op}, 2, (const void *[]){"GET", key}, (size_t[]){3, op->klen});
 }
 
-static struct slice key_of(const struct replay *r, const struct group_op *op) {
-  return (struct slice){r->bytes.data + op->key, op->klen};
-}
-
-/* Leaves out the commands that an earlier attempt has run. */
-static int queue_guarded(struct replay *r, struct question q) {
-  const bool is_new = q.op->sent++ >= q.op->done;
-  if (is_new) r->questions[r->expected++] = q;
-  const int rc = is_new ? resp_client_queue(r->client, r->guarded.data, r->guarded.len) : DW_OK;
-  r->guarded.len = 0;
+/* Sends r->command, unless an earlier attempt has run it. A continued run can get an error for a token if an erasure
+ * has changed the write since its first attempt. */
+static int queue_write(struct replay *r, struct group_op *op, bool may_fail, struct slice element) {
+  const bool once = element.data && r->run.id[0];
+  int rc = erased_keys_guard(&r->erased, &r->command, 0);
+  if (rc == DW_OK && once) {
+    const dw_token token = replay_run_token(&r->run, ELEMENT_WRITTEN, op->ns, key_of(r, op), element);
+    rc = cli_wrap_command(&r->command, 0, "DW.ONCE", token.bytes, TOKEN_BYTES);
+  }
+  if (rc == DW_OK && op->sent++ >= op->done) {
+    r->began_writing = true;
+    r->questions[r->expected++] =
+        (struct question){may_fail || (once && r->resumes) ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, op};
+    rc = resp_client_queue(r->client, r->command.data, r->command.len);
+  }
+  r->command.len = 0;
   return rc;
 }
 
-static int ask_to_write(struct replay *r, struct question q, size_t argc, const void *const *argv, const size_t *argl) {
-  const int rc = erased_keys_guard_words(&r->erased, argc, argv, argl, &r->guarded);
-  return rc ? rc : queue_guarded(r, q);
+static int ask_to_write(struct replay *r, struct group_op *op, bool once, size_t argc, const void *const *argv,
+                        const size_t *argl) {
+  const int rc = resp_command_append(&r->command, argc, argv, argl);
+  return rc ? rc : queue_write(r, op, false, once ? key_of(r, op) : (struct slice){0});
 }
 
 /* An existing counter keeps its own expiry time. */
@@ -356,10 +403,9 @@ static int write_again(struct replay *r, struct group_op *op) {
   const size_t argl[] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
   const size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
   int rc = select_database(r, op->ns);
-  if (rc == DW_OK) rc = ask_to_write(r, (struct question){ASKED_WRITE, op}, argc, argv, argl);
+  if (rc == DW_OK) rc = ask_to_write(r, op, op->adds, argc, argv, argl);
   if (rc || !op->adds || !op->deadline_ms || op->there) return rc;
-  return ask_to_write(r, (struct question){ASKED_WRITE, op}, 3, (const void *[]){"PEXPIREAT", argv[1], until},
-                      (size_t[]){9, argl[1], argl[4]});
+  return ask_to_write(r, op, false, 3, (const void *[]){"PEXPIREAT", argv[1], until}, (size_t[]){9, argl[1], argl[4]});
 }
 
 static int await(struct replay *r) {
@@ -369,11 +415,11 @@ static int await(struct replay *r) {
   return rc;
 }
 
-static int send_command(void *arg, bool may_fail, const uint8_t *command, size_t n) {
+static int send_command(void *arg, const struct lost_command *c) {
   struct replay *r = arg;
   int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? await(r) : DW_OK;
-  if (rc == DW_OK) rc = erased_keys_guard(&r->erased, (struct slice){command, n}, &r->guarded);
-  return rc ? rc : queue_guarded(r, (struct question){may_fail ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, r->writing});
+  if (rc == DW_OK) rc = buf_append(&r->command, c->bytes.data, c->bytes.n);
+  return rc ? rc : queue_write(r, r->writing, c->may_fail, c->element);
 }
 
 static int write_collection(struct replay *r, struct group_op *op) {
@@ -389,8 +435,9 @@ static int drop_erased(struct replay *r) {
   const size_t n = r->n;
   for (size_t i = 0; i < n; i++) keys[i] = key_of(r, &r->op[i]);
   const int rc = erased_keys_ask(&r->erased, keys, n, last);
+  if (rc) return rc;
   r->n = 0;
-  for (size_t i = 0; rc == DW_OK && i < n; i++) {
+  for (size_t i = 0; i < n; i++) {
     if (!last[i].id[0] || replay_knew_erasure(&r->planned_erasures, keys[i], &last[i])) {
       r->op[r->n++] = r->op[i];
       continue;
@@ -399,13 +446,27 @@ static int drop_erased(struct replay *r) {
     r->written -= r->op[i].counted;
     r->left++;
   }
-  return rc;
+  return DW_OK;
+}
+
+struct token_group {
+  dw_token at[GROUP_OPS];
+  size_t count;
+};
+
+/* Records the tokens as used, and empties the group. */
+static int record(struct replay *r, struct token_group *tokens) {
+  const void *argv[1 + GROUP_OPS] = {"DW.REPLAYED"};
+  size_t argl[1 + GROUP_OPS] = {strlen(argv[0])};
+  for (size_t i = 0; i < tokens->count; i++) argv[1 + i] = tokens->at[i].bytes, argl[1 + i] = TOKEN_BYTES;
+  const int rc = tokens->count ? ask(r, (struct question){.what = ASKED_RECORD}, 1 + tokens->count, argv, argl) : DW_OK;
+  tokens->count = 0;
+  return rc ? rc : await(r);
 }
 
 /* Writes the group, and keeps only the unfinished operations in it. */
 static int write_group(struct replay *r) {
   int rc = DW_OK;
-  r->began_writing = true;
   for (struct group_op *op = r->op; rc == DW_OK && op < r->op + r->n; op++) {
     if (op->write) rc = (op->collection ? write_collection : write_again)(r, op);
     op->all_sent = rc == DW_OK;
@@ -438,12 +499,18 @@ static int flush(struct replay *r) {
   if (rc == DW_OK) rc = ask_time(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
+  struct token_group missing = {0}, finished = {0};
+  for (const struct group_op *op = r->op; r->run.id[0] && op < r->op + r->n; op++) {
+    if (op->write && !op->there && depends_on_first_look(r, op))
+      missing.at[missing.count++] = key_token(r, KEY_WAS_MISSING, op);
+    if (!op->was_finished) finished.at[finished.count++] = key_token(r, KEY_FINISHED, op);
+  }
+  if (rc == DW_OK) rc = record(r, &missing);
   for (unsigned attempt = 0; rc == DW_OK && r->n && !r->dry_run; attempt++) {
-    if (attempt == GUARDED_ATTEMPTS)
-      rc = dw_fail(DW_STALE, "the primary keeps refusing the writes because of erasures");
-    if (rc == DW_OK && attempt) rc = drop_erased(r);
+    if (attempt && (rc = erased_keys_may_try(attempt)) == DW_OK) rc = drop_erased(r);
     if (rc == DW_OK) rc = write_group(r);
   }
+  if (rc == DW_OK) rc = record(r, &finished);
   if (rc && !r->dry_run) report_unconfirmed(r);
   r->n = 0;
   r->bytes.len = 0;
@@ -464,18 +531,14 @@ static int ask_names(struct replay *r) {
 }
 
 static int record_tokens(struct replay *r) {
-  const void *argv[1 + GROUP_OPS] = {"DW.REPLAYED"};
-  size_t argl[1 + GROUP_OPS] = {strlen(argv[0])}, argc = 1;
+  struct token_group tokens = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
-    if (!one->known && !one->confirms) argv[argc] = one->token, argl[argc++] = TOKEN_BYTES;
-    if (argc == 1 || (argc <= GROUP_OPS && i + 1 < r->names->n)) continue;
-    rc = ask(r, (struct question){.what = ASKED_RECORD}, argc, argv, argl);
-    if (rc == DW_OK) rc = await(r);
-    argc = 1;
+    if (!one->known && !one->confirms) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
+    if (tokens.count == GROUP_OPS) rc = record(r, &tokens);
   }
-  return rc;
+  return rc ? rc : record(r, &tokens);
 }
 
 static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -507,14 +570,38 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
   return rc;
 }
 
-static int replay_file(const char *file, const char *to, bool dry_run, bool only_missing) {
+/* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. */
+static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
+  const bool needs_run = !o->dry_run && (r->plan->adds || r->names->n);
+  int rc = needs_run || o->resume ? replay_run_open(&r->run, r->erased.address, file, o, r->now_ms) : DW_OK;
+  if (rc) return rc;
+  rc = replay_walk(file, r->names, replay_op, r);
+  if (rc == DW_OK) rc = flush(r);
+  if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
+  if (rc == DW_OK && !o->dry_run && !o->only_missing) rc = record_tokens(r);
+  if (rc && r->run.id[0])
+    printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
+  else if (rc && r->began_writing && r->plan->adds)
+    printf("The replay has stopped. Do not run it again, because that would repeat its increments and list elements. "
+           "--dry-run lists all keys; apply those that are unfinished or missing above by hand\n");
+  else if (rc && !o->dry_run)
+    printf("The replay has stopped. To finish it, run the same command again\n");
+  return rc;
+}
+
+static int replay_file(const char *file, const struct replay_options *o) {
   struct replay_plan x = {0};
   struct replay_tokens names = {0};
   struct replay *r = calloc(1, sizeof *r);
-  char *address = cli_node(to);
+  char *address = cli_node(o->to);
   int rc = !address ? DW_INVALID : r ? replay_walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
   if (rc == DW_OK && r) {
-    *r = (struct replay){.plan = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};
+    *r = (struct replay){.plan = &x,
+                         .names = &names,
+                         .dry_run = o->dry_run,
+                         .only_missing = o->only_missing,
+                         .resumes = o->resume != NULL,
+                         .ns = NS_USER};
     rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
@@ -522,22 +609,18 @@ static int replay_file(const char *file, const char *to, bool dry_run, bool only
     r->erased = (struct erased_keys){.address = address, .command = "diverged replay"};
     if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &names.erased, &r->planned_erasures);
     if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->now_ms);
-    if (rc == DW_OK) rc = replay_walk(file, &names, replay_op, r);
-    if (rc == DW_OK) rc = flush(r);
-    if (rc == DW_OK && !dry_run && !only_missing) rc = record_tokens(r);
+    if (rc == DW_OK) rc = write_plan(r, file, o);
     if (r->older_release)
       printf("warning: the primary runs an older release that cannot record this file's idempotency tokens, so a write "
              "or confirmation that a client retries may be applied twice\n");
-    erased_keys_close(&r->erased);
+    if (!erased_keys_close(&r->erased) && rc == DW_OK)
+      rc = dw_fail(DW_CONFLICT, "all keys were replayed, but an erasure must be repeated");
     resp_client_close(r->client);
     buf_free(&r->bytes);
-    buf_free(&r->guarded);
+    buf_free(&r->command);
     buf_free(&r->planned_erasures);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
-           dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
-    if (rc && r->began_writing)
-      printf("The replay has stopped. Do not run it again, because that would repeat its increments and list elements. "
-             "--dry-run lists all keys; apply those that are unfinished or missing above by hand\n");
+           o->dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
     if (names.erased.len)
       printf("%zu commits were skipped because they name erased keys\n", names.erased.len / sizeof(dw_lsn));
     if (r->incomplete)
@@ -552,10 +635,10 @@ static int replay_file(const char *file, const char *to, bool dry_run, bool only
   return rc;
 }
 
-int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing) {
+int cli_replay(const char *file, const struct replay_options *options) {
   struct replay_copy copy;
   int rc = replay_copy_open(env_posix(), file, &copy);
-  if (rc == DW_OK) rc = replay_file(copy.path, to, dry_run, only_missing);
+  if (rc == DW_OK) rc = replay_file(copy.path, options);
   replay_copy_close(&copy);
   return rc;
 }

@@ -57,6 +57,7 @@ static void decide(struct replay_plan *x, const struct replay_entry *op, size_t 
     overwritten |= op[i].stands && !op[i].collection;
     sum += (uint64_t)op[i].delta;
   }
+  x->adds |= !value || op[n - 1].collection;
   if (linked) {
     x->outcome[op[n - 1].ordinal] = (struct replay_outcome){REPLAY_ADDED, (int64_t)sum, true};
     return;

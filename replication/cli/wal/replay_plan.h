@@ -20,6 +20,7 @@ struct replay_plan {
   struct replay_outcome *outcome; /* per ordinal */
   size_t ordinals;
   struct lost_collections collections;
+  bool adds;       /* it has increments or collections, which a second replay may add again */
   bool renamed;    /* the last change of a collection was a rename that can be repeated */
   uint64_t now_ms; /* by the new primary's clock */
 };

@@ -1,43 +1,18 @@
 """Tests an erasure that arrives while a command copies old data back.   usage: during_copies_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
-import contextlib
-import pathlib
-import select
 import shutil
-import socket
-import socketserver
 import sys
-import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import await_complete, erase, token
-from nodes import HOST, Router, dabbawal
+from markers import await_complete, deliver, erase, erasures, start_named, token
+from nodes import Router, dabbawal
 from processes import await_
+from replays import diverge, relay_to
 from scenes import PASSWORD, add_user, play, says
 
 KEYS = 600  # more than a command writes at once
-
-
-@contextlib.contextmanager
-def relay_to(node, before, action):
-    """Yields an address for the node. The action runs when a client first sends `before`, and ends before the node gets that."""
-    first = threading.Lock()
-
-    class Relay(socketserver.BaseRequestHandler):
-        def handle(self):
-            with contextlib.suppress(ConnectionError), socket.create_connection((HOST, node.resp)) as server:
-                while data := (ready := select.select([self.request, server], [], [])[0][0]).recv(1 << 16):
-                    if before in data and first.acquire(blocking=False):
-                        action()
-                    (self.request if ready is server else server).sendall(data)
-
-    with socketserver.ThreadingTCPServer((HOST, 0), Relay) as relay:
-        threading.Thread(target=relay.serve_forever).start()
-        try:
-            yield f"{HOST}:{relay.server_address[1]}"
-        finally:
-            relay.shutdown()
+LOGIN = {"DABBAWAL_PASSWORD": PASSWORD}
 
 
 def erasing_relay(node, target=None):
@@ -58,20 +33,6 @@ def assert_outcome(node, said):
     assert node.call("MGET", *(f"other:{i}" for i in range(KEYS))) == [str(i + 1) for i in range(KEYS)]
 
 
-def diverge(old, new, write):
-    """Returns the file with the writes that only the old primary had."""
-    old.start("--node-id", 1)
-    new.start("--node-id", 2, "--primary", old.listen).await_lsn("applied_lsn", old.set("shared", 1))
-    new.stop()
-    write(old)
-    old.stop()
-    dabbawal("promote", new.start().resp, "--force")
-    old.start("--node-id", 1, "--primary", new.listen, "--auto-rejoin")
-    new.set("rejoined", 1)
-    await_("the rejoin", lambda: old.ask("GET", "rejoined") == "1")
-    return next(pathlib.Path(old.dir).glob("diverged/*.blocks"))
-
-
 def a_replay_continues_where_the_primary_cannot_tell(old, new):
     """A new epoch makes the primary forget the erasure. The list is so long that its first commands have run by then."""
     elements = [f"{i:06}" * 1000 for i in range(4000)] + ["the last element"]
@@ -88,15 +49,6 @@ def a_replay_continues_where_the_primary_cannot_tell(old, new):
     with relay_to(new, b"003000" * 10, erase_and_forget) as address:
         says(dabbawal("diverged", "replay", file, "--to", address), "3 keys written", "1 skipped")
     assert new.call("MGET", "a", "y", "z") == ["1", "2", None] and new.call("LRANGE", "list", 0, -1) == elements
-
-
-def a_replay_that_fails_names_its_unfinished_keys(old, new):
-    """The counters fill the first group of writes."""
-    file = diverge(old, new, lambda node: node.pipeline(*(f"INCRBY counter:{i} 1" for i in range(128)), "RPUSH list a b"))
-    with relay_to(new, b"RPUSH", new.kill) as address:
-        said = dabbawal("diverged", "replay", file, "--to", address, code=None)
-    says(said, 'may be written partly or not at all: "list"', "128 keys written", "Do not run it again")
-    assert said.count("not at all") == 1 and len(new.start().call("KEYS", "counter:*")) == 128, said
 
 
 def a_replay_stops_writing_erased_keys(old, new):
@@ -174,15 +126,65 @@ def a_temporary_key_that_loses_elements_is_built_again(node):
         node.call("DEL", "customer")
 
 
-def a_user_without_the_guard_gets_a_warning(node):
+def fail_without_the_guard(node, *words, denied="-dw.unlesserased"):
+    add_user(node, "root")
+    add_user(node, "limited", "~*", "+@read", "+@write", "+time", "+role", "+select", *denied.split())
+    with relay_to(node, b"PEXPIRETIME", lambda: node.admin("DW.ERASE", "PREFIX", "customer:")) as address:
+        says(dabbawal(*words, address, "--user", "limited", env=LOGIN, code=1), "Repeat the erasures")
+
+
+def a_restore_without_the_guard_fails_only_if_it_has_undone_an_erasure(node):
     write_keys(node.start())
     copy_and_flush(node)
-    add_user(node, "root")
-    add_user(node, "limited", "~*", "+@read", "+@write", "-dw.unlesserased")
-    words, env = ("restore", "copy", "--into", node.resp, "--user", "limited", "--keys"), {"DABBAWAL_PASSWORD": PASSWORD}
-    assert "warning" not in dabbawal(*words, "customer:", env=env)
-    node.admin("DW.ERASE", "KEY", "unrelated")
-    says(dabbawal(*words, "other:", env=env), f"{KEYS} keys were missing", "erase them again")
+    fail_without_the_guard(node, "restore", "copy", "--keys", "customer:", "--into")
+    with relay_to(node, b"PEXPIRETIME", lambda: node.admin("DW.ERASE", "KEY", "unrelated")) as address:
+        said = dabbawal("restore", "copy", "--keys", "other:", "--into", address, "--user", "limited", env=LOGIN)
+    assert f"{KEYS} keys were missing" in said and "erase" not in said.lower(), said
+
+
+def a_user_who_may_not_ask_fails_after_the_last_write(node):
+    node.start().set("customer:1", "old")
+    copy_and_flush(node)
+    fail_without_the_guard(node, "restore", "copy", "--keys", "", "--into", denied="-dw.erased -dw.erasuremark")
+
+
+def a_replay_without_the_guard_fails(old, new):
+    fail_without_the_guard(new, "diverged", "replay", diverge(old, new, write_keys), "--to")
+
+
+def more_erasures_than_the_primary_remembers_are_not_missed(node):
+    def erase_many():
+        erase(node, "--prefix", "customer:")
+        node.pipeline(*(f"DW.ERASE KEY unrelated:{i}" for i in range(1030)))
+
+    write_keys(node.start())
+    copy_and_flush(node)
+    restore_through(relay_to(node, b"PEXPIRETIME", erase_many), node)
+
+
+def the_guard_sees_an_erasure_that_a_second_link_widens(source, puller):
+    start_named(source, puller)
+    for name in "ab":
+        dabbawal("link", "add", puller.resp, name, source.resp, "--prefix", f"shop:{name}:")
+        deliver(source, puller, prefix=f"shop:{name}:")
+    source.set("shop:b:1", "old")
+    deliver(source, puller, prefix="shop:b:")
+    dabbawal("link", "pause", puller.resp, "b")
+    erase(source, "--prefix", "shop:")
+    await_("the erasure", lambda: erasures(puller))
+    mark = puller.call("DW.ERASUREMARK")
+    assert puller.call("DW.UNLESSERASED", mark, "SET", "shop:b:2", "old") == "OK"
+    dabbawal("link", "resume", puller.resp, "b")
+    await_("the wider erasure", lambda: puller.call("DW.ERASED", "shop:b:1")[0][0])
+    says(puller.ask("DW.UNLESSERASED", mark, "SET", "shop:b:1", "old"), "ERASED")
+
+
+def a_refusal_leaves_the_token_unused(node):
+    erase(node.start(), "unrelated")
+    once = ("DW.ONCE", token(), "DW.UNLESSERASED")
+    says(node.ask(*once, "0:0", "INCR", "counter"), "RECHECK")
+    assert [node.call(*once, mark, "INCR", "counter") for mark in (node.call("DW.ERASUREMARK"), "0:0")] == [1, 1]
+    says(node.ask(*once, "0:0", "INCR", "another"), "different command")
 
 
 def the_guard_refuses_only_keys_that_were_erased_since_its_mark(node):
@@ -226,7 +228,8 @@ def the_guard_grants_no_permission(node):
 
 play(a_replay_stops_writing_erased_keys, a_restore_of_keys_stops_writing_erased_keys, a_restore_through_the_router_stops_too,
      an_erasure_covers_the_temporary_key_of_a_large_collection, a_temporary_key_that_loses_elements_is_built_again,
-     a_replay_continues_where_the_primary_cannot_tell, a_user_without_the_guard_gets_a_warning,
+     a_replay_continues_where_the_primary_cannot_tell, a_restore_without_the_guard_fails_only_if_it_has_undone_an_erasure,
      the_guard_refuses_only_keys_that_were_erased_since_its_mark, the_guard_grants_no_permission,
      a_guarded_command_has_its_own_events_and_replies, a_restore_continues_where_the_primary_cannot_tell,
-     a_replay_that_fails_names_its_unfinished_keys)
+     a_user_who_may_not_ask_fails_after_the_last_write, a_replay_without_the_guard_fails, a_refusal_leaves_the_token_unused,
+     more_erasures_than_the_primary_remembers_are_not_missed, the_guard_sees_an_erasure_that_a_second_link_widens)

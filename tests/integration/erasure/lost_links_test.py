@@ -69,14 +69,12 @@ def a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure(source, puller
         assert len(erasures(node)) == count, erasures(node)
 
 
-def erase_while_the_link_is_lost(source, puller, source_clock="+0", puller_clock="+0", restarts=0):
+def erase_while_the_link_is_lost(source, puller, source_clock="+0", puller_clock="+0"):
     """The puller reports the lost value or removes it, and a second erasure removes it in any case."""
     puller.env = faked_clock(FAKETIME=puller_clock)
     start_named(source, puller)
     fill(copy_and_restart(source))
     pull(puller, source)
-    for _ in range(restarts):
-        source.restart()
     source.set("customer:lost", SECRET)
     deliver(source, puller)
     dabbawal("link", "pause", puller.resp, source.name)
@@ -102,8 +100,23 @@ def a_lost_link_of_a_fast_puller_reports_what_stays(source, puller):
     erase_while_the_link_is_lost(source, puller, puller_clock="+1h")
 
 
-def a_lost_link_is_reported_if_the_source_cannot_tell_where_the_histories_diverge(source, puller):
-    erase_while_the_link_is_lost(source, puller, source_clock="-1h", restarts=3)
+def a_source_that_cannot_tell_where_the_histories_diverge_names_the_puller_and_sends_no_hash(source, puller):
+    start_named(source, puller)
+    older = erase(source, "before the link")
+    await_complete(source)
+    pass_tolerance()
+    fill(copy_and_restart(source))
+    pull(puller, source)
+    deliver(source.restart().restart().restart(), puller)
+    dabbawal("link", "pause", puller.resp, source.name)
+    go_back_to_the_copy(source).env = faked_clock(FAKETIME="-1h")
+    hidden = erase(source.start(), "--prefix", "customer")
+    dabbawal("link", "resume", puller.resp, source.name)
+    await_("the report", lambda: f"not purged: cluster {puller.name}" in dabbawal("erasure", "status", source.resp, hidden))
+    again = erase(source, "--prefix", "customer")
+    await_("the last erasure", lambda: (again, "complete") in [(one["id"], one["state"]) for one in erasures(puller)])
+    assert older not in [one["id"] for one in erasures(puller)], erasures(puller)
+    assert erasures(puller)[-1]["kept_keys"] or not puller.redis.keys("customer*"), erasures(puller)
 
 
 def kept_keys(source, puller, prefix):
@@ -216,6 +229,7 @@ def increments_that_come_back_after_the_erasure_are_reported(source, puller):
 play(increments_that_come_back_after_the_erasure_are_reported, the_last_increment_of_a_removed_link_is_reported,
      an_erasure_with_a_reused_lsn_covers_the_link, an_erasure_reaches_a_puller_that_the_source_had_lost,
      a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure, a_lost_link_of_a_slow_source_reports_what_stays,
-     a_lost_link_of_a_fast_puller_reports_what_stays, a_lost_link_is_reported_if_the_source_cannot_tell_where_the_histories_diverge,
+     a_lost_link_of_a_fast_puller_reports_what_stays,
+     a_source_that_cannot_tell_where_the_histories_diverge_names_the_puller_and_sends_no_hash,
      lost_values_are_reported_on_later_connections, only_keys_that_stay_are_reported, lost_increments_are_reported,
      a_restart_of_the_source_is_no_loss, a_lost_link_that_is_added_again_brings_the_erasure)

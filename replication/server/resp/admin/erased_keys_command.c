@@ -100,6 +100,7 @@ static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
     if (rc) return rc;
   }
   if (verdict == NOT_ERASED_SINCE) return key_command_of(&inner)(e, &inner);
+  e->job->was_refused = true;
   if (verdict == ERASED_SINCE) return resp_error(e->reply, "ERASED nothing was written, because a key has been erased");
   return resp_error(
       e->reply,
@@ -110,7 +111,7 @@ static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("dw.erased", -1, CMD_BAD_MULTI | CMD_SECRET, PERM_READ, cmd_dw_erased, NULL, ALL_KEYS, "dabbawal", "[key ...]", "Used by `dabbawal restore --keys` and `dabbawal diverged replay` to leave out erased keys. Returns a pair for each key: the id of the last erasure that covers it, and when that was recorded, in ms since the Unix epoch. Without such an erasure, the pair is an empty string and 0. Without keys, every user may run it, and it returns 1 if the node has any erasure, or else 0.", "Not in Redis."),
     COMMAND("dw.erasuremark", 1, CMD_BAD_MULTI, PERM_READ, cmd_dw_erasuremark, NULL, NO_KEY, "dabbawal", "", "Returns a mark for `DW.UNLESSERASED`, and needs the permission for that command too. Call it before `DW.ERASED`.", "Not in Redis."),
-    COMMAND(GUARD, -3, CMD_WRITES | CMD_WRAPS | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, KEYS_FOUND_BY(guarded_keys), "dabbawal", "mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered one of them since `DW.ERASUREMARK` returned the mark. It needs the write permission on all of them, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
+    COMMAND(GUARD, -3, CMD_WRITES | CMD_WRAPS | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, KEYS_FOUND_BY(guarded_keys), "dabbawal", "mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered one of them since `DW.ERASUREMARK` returned the mark. It needs the write permission on all of them, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write. Both errors leave an idempotency token unused, and a retry with the token may have another mark.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
 };
 /* clang-format on */
 COMMAND_LIST(erased_keys_commands, specs);

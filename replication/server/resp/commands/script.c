@@ -130,7 +130,7 @@ static int evaluate(struct key_command *e, const struct cmd *cmd, bool by_sha, b
                          .read_only = read_only,
                          .key_command = e};
   int rc = scripts_run(j->scripts, &r);
-  j->lacks_script |= by_sha && !r.task.compiled;
+  j->was_refused |= by_sha && !r.task.compiled;
   e->proto = r.task.proto;
   e->reply = r.task.reply;
   e->room = room;

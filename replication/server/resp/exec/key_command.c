@@ -400,7 +400,7 @@ int job_run(struct job *j, struct key_command *e) {
   j->scripts_began_ns = 0;
   e->job = j;
   j->news.len = 0;
-  j->lacks_script = false;
+  j->was_refused = false;
   e->db = j->db;
   e->sums = e->log ? &sums : NULL;
   int rc = e->log ? job_watched(j, e->log) : DW_OK;

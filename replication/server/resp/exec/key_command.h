@@ -38,7 +38,7 @@ struct job {
   struct buf watched;          /* keys that must not have changed (commands/watch.h) */
   uint64_t watched_ms;         /* when the first watched key expires, which counts as a change; 0: never */
   bool lost;                   /* a watched key has changed, so the job had no effect */
-  bool lacks_script;           /* the last run had an EVALSHA of an unknown script */
+  bool was_refused;            /* a command of the last run did not begin, such as EVALSHA of an unknown script */
   bool must_keep_reply;        /* a router may repeat it, so it fails unless its token can store the reply */
   bool may_run_again;          /* it repeats a job that had no effect, and whose reply was not stored */
   struct scripts *scripts;     /* borrowed from the server */

@@ -36,10 +36,12 @@ static uint64_t mix(uint64_t hash, uint64_t more) {
   return hash64(both, sizeof both);
 }
 
+/* The argument of a wrapper is left out, because a retry may need another one. */
 static uint64_t mix_command(uint64_t hash, const struct cmd *cmd) {
   const bool by_sha = cmd_is(cmd, 0, "evalsha"), script = by_sha || cmd_is(cmd, 0, "eval");
-  const char *name = script ? "eval" : resp_find(cmd->argv[0], cmd->argl[0])->name;
-  size_t i = 1;
+  const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
+  const char *name = script ? "eval" : spec->name;
+  size_t i = spec->flags & CMD_WRAPS ? 2 : 1;
   hash = mix(mix(hash, cmd->argc), hash64(name, strlen(name)));
   if (script && (by_sha ? cmd->argl[1] == SHA_DIGITS : cmd->argl[1] <= SCRIPT_MAX_BYTES)) {
     char sha[SHA_DIGITS + 1];
@@ -183,7 +185,7 @@ static int first_try(const struct write_token *t, struct job *j, struct key_comm
   if (rc) return rc;
   const bool had_effect = dw_batch_count(e->out) || j->news.len;
   const bool waits = e->waiter && waiter_found_nothing(e->waiter);
-  if (waits || (!had_effect && (t->source == FROM_DW_TOKEN || j->lacks_script))) /* the token stays free */
+  if (waits || (!had_effect && (t->source == FROM_DW_TOKEN || j->was_refused))) /* the token stays free */
     return resp_convert(e->reply, proto);
   shorten(e->reply, &result);
   const bool is_long = j->must_keep_reply && e->reply->len > TOKEN_REPLY_BYTES;

@@ -1,0 +1,99 @@
+"""Tests `diverged replay --resume`.   usage: resuming_replay_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
+
+import re
+import shutil
+import sys
+import uuid
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Router, dabbawal, tool
+from processes import await_
+from replays import diverge, relay_to
+from scenes import PASSWORD, add_user, play, says
+
+COUNTERS = [f"counter:{i}" for i in range(200)]  # more than one group of writes
+JOBS = [f"job {i:04}" + "." * 1000 for i in range(1000)]
+HALFWAY = b"job 0600"
+
+
+def write(node):
+    node.pipeline("SET string old", *(f"INCRBY {key} 2" for key in COUNTERS), "HINCRBY hash field 5", "XADD stream * f v")
+    node.pipeline(("MULTI",), ("RPUSH", "jobs", "erased job"), ("SET", "customer", 1), ("EXEC",))
+    node.pipeline(*(("RPUSH", "jobs", job) for job in JOBS), "INCRBY last 7")
+
+
+def assert_written_once(node):
+    assert set(node.call("MGET", *COUNTERS)) == {"2"} and node.call("GET", "last") == "7"
+    assert (node.call("HGET", "hash", "field"), node.call("XLEN", "stream")) == ("5", 1)
+    assert node.call("LRANGE", "jobs", 0, -1) == ["erased job", *JOBS]
+
+
+def interrupt(node, file, *options, before=HALFWAY, env=None):
+    """Kills the node in the middle of a replay, and starts it again. Returns the output."""
+    with relay_to(node, before, node.kill) as address:
+        said = dabbawal("diverged", "replay", file, "--to", address, *options, code=1, env=env)
+    node.start()
+    return said
+
+
+def resume(target, file, said, *options, code=0):
+    return dabbawal("diverged", "replay", file, "--to", target.resp, "--resume", re.search(r"--resume (\S+)", said)[1], *options, code=code)
+
+
+def a_resumed_replay_writes_everything_once(old, new):
+    file = diverge(old, new, write)
+    said = interrupt(new, file)
+    says(said, 'may be written partly or not at all: "jobs"', "To continue it")
+    assert 0 < new.call("LLEN", "jobs") < len(JOBS)
+    new.set("string", "newer")
+    for target in (Router(new.processes, new).start(), new):
+        last = resume(target, file, said)
+        assert_written_once(new)
+    says(last, "206 keys were finished", "0 keys written")
+    assert new.call("GET", "string") == "newer"
+
+
+def an_erasure_in_between_moves_no_element(old, new):
+    """The erasure removes the commit with the list's first element from the plan."""
+    file = shutil.copy(diverge(old, new, write), "copy.blocks")
+    said = interrupt(new, file)
+    await_("the erasure", lambda: tool("erase", new.resp, "customer").returncode == 0)
+    says(resume(new, file, said), "1 commits were skipped")
+    assert_written_once(new)
+    assert new.call("GET", "customer") is None
+
+
+def a_key_that_the_replay_has_created_still_counts_as_missing(old, new):
+    """The file does not set the expiry time, so only a missing key gets it."""
+    old.start("--node-id", 1).pipeline("RPUSH jobs shared", "EXPIRE jobs 100000")
+    old.stop()
+    file = diverge(old, new, write)
+    new.call("DEL", "jobs")
+    resume(new, file, interrupt(new, file, "--only-missing"), "--only-missing")
+    assert_written_once(new)
+    assert new.call("TTL", "jobs") > 0
+
+
+def a_wrong_id_or_option_writes_nothing(old, new):
+    file = diverge(old, new, write)
+    said = interrupt(new, file)
+    length = new.call("LLEN", "jobs")
+    says(resume(new, file, said, "--only-missing", code=None), "does not know the replay")
+    says(resume(new, file, said, "--dry-run", code=None), "cannot be used")
+    says(resume(new, file, f"--resume {str(uuid.uuid4())[:-1]}", code=None), "needs the id")
+    says(resume(new, file, f"--resume {new.call('DW.TOKEN')}", code=None), "does not know the replay")
+    assert new.call("LLEN", "jobs") == length
+
+
+def a_user_without_tokens_is_told_whether_to_run_it_again(old, new):
+    file = diverge(old, new, write)
+    add_user(new, "root")
+    add_user(new, "limited", "~*", "+@all", "-dw.once")
+    options, env = ("--user", "limited"), {"DABBAWAL_PASSWORD": PASSWORD}
+    says(interrupt(new, file, *options, before=b"PEXPIRETIME", env=env), "cannot be resumed", "run the same command again")
+    says(interrupt(new, file, *options, env=env), "Do not run it again", 'not written: "last"')
+
+
+play(a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
+     a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again)

@@ -1,0 +1,46 @@
+"""Helpers for the tests of commands that copy old data into a cluster."""
+
+import contextlib
+import pathlib
+import select
+import socket
+import socketserver
+import threading
+
+from nodes import HOST, dabbawal
+from processes import await_
+
+
+@contextlib.contextmanager
+def relay_to(node, before, action):
+    """Yields an address for the node. The action runs when a client first sends `before`, and ends before the node gets that."""
+    first = threading.Lock()
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            with contextlib.suppress(ConnectionError), socket.create_connection((HOST, node.resp)) as server:
+                while data := (ready := select.select([self.request, server], [], [])[0][0]).recv(1 << 16):
+                    if before in data and first.acquire(blocking=False):
+                        action()
+                    (self.request if ready is server else server).sendall(data)
+
+    with socketserver.ThreadingTCPServer((HOST, 0), Relay) as relay:
+        threading.Thread(target=relay.serve_forever).start()
+        try:
+            yield f"{HOST}:{relay.server_address[1]}"
+        finally:
+            relay.shutdown()
+
+
+def diverge(old, new, write):
+    """Returns the file with the writes that only the old primary had."""
+    old.start("--node-id", 1)
+    new.start("--node-id", 2, "--primary", old.listen).await_lsn("applied_lsn", old.set("shared", 1))
+    new.stop()
+    write(old)
+    old.stop()
+    dabbawal("promote", new.start().resp, "--force")
+    old.start("--node-id", 1, "--primary", new.listen, "--auto-rejoin")
+    new.set("rejoined", 1)
+    await_("the rejoin", lambda: old.ask("GET", "rejoined") == "1")
+    return next(pathlib.Path(old.dir).glob("diverged/*.blocks"))
