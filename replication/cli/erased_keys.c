@@ -146,6 +146,11 @@ int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t coun
 }
 
 int erased_keys_guard(struct erased_keys *x, struct buf *out, size_t at) {
+  if (!x->wrote_any && !x->mark[0] && !x->listed)
+    cli_wrong(x->command,
+              "warning: %s runs an older release, or denies DW.ERASUREMARK or DW.UNLESSERASED to this user. If this "
+              "command is killed, repeat any erasure that was made while it ran",
+              x->address);
   x->wrote_any = true;
   x->wrote_unguarded |= !x->mark[0];
   return x->mark[0] ? cli_wrap_command(out, at, "DW.UNLESSERASED", x->mark, strlen(x->mark)) : DW_OK;

@@ -76,9 +76,10 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
     request_finish(c, refused, sizeof refused - 1, true);
     return;
   }
-  /* An error without "@" before it is not the stored reply, so it says nothing about the earlier attempt. NOSCRIPT
-   * does, because the node looks for the token before it looks for the script. */
-  if (q->attempts.maybe_done && reply[0] == '-' && !c->committed && !starts_with(reply, n, "-NOSCRIPT ")) {
+  /* An error without "@" before it is not the stored reply, so it says nothing about the earlier attempt. NOSCRIPT,
+   * ERASED and RECHECK do, because the node looks for the token first. */
+  if (q->attempts.maybe_done && reply[0] == '-' && !c->committed && !starts_with(reply, n, "-NOSCRIPT ") &&
+      !starts_with(reply, n, "-ERASED ") && !starts_with(reply, n, "-RECHECK ")) {
     char text[400];
     r->v.in_doubt++;
     const int length =

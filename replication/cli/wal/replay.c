@@ -291,8 +291,9 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     q->op->done++;
     printf("%s ", l ? value_type_name(l->type) : "counter");
     print_key(r, q->op);
-    printf(": cannot replay %s: %.*s\n", l ? "one element" : "the sum", (int)reply->text.len,
-           (const char *)reply->text.data);
+    printf(": cannot replay %s%s: %.*s\n", l ? "one element" : "the sum",
+           r->resumes ? ", perhaps because the interrupted replay has applied it, so check before you add it" : "",
+           (int)reply->text.len, (const char *)reply->text.data);
     return DW_OK;
   }
   if (reply->kind == '-' && !(q->what == ASKED_VALUE && resp_reader_begins(reply, "WRONGTYPE")))
@@ -573,8 +574,10 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
 /* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. */
 static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
   const bool needs_run = !o->dry_run && (r->plan->adds || r->names->n);
-  int rc = needs_run || o->resume ? replay_run_open(&r->run, r->erased.address, file, o, r->now_ms) : DW_OK;
+  int rc = needs_run || o->resume ? replay_run_open(&r->run, &r->erased, file, o) : DW_OK;
   if (rc) return rc;
+  if (o->resume)
+    printf("The unfinished keys follow. An increment or element that they already have is not added again\n");
   rc = replay_walk(file, r->names, replay_op, r);
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);

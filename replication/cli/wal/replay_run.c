@@ -30,6 +30,13 @@ static dw_token token_of_run(const struct replay_run *run, enum replay_fact fact
   return replay_run_token(run, fact, 0, (struct slice){0}, (struct slice){0});
 }
 
+/* The mark's LSN changes with each erasure. Its epoch also changes with each start. */
+static dw_token token_of_erasures(const struct replay_run *run, const char *mark) {
+  const char *lsn = mark + strcspn(mark, ":");
+  return replay_run_token(run, RUN_SAW_ERASURES, 0, (struct slice){0},
+                          (struct slice){(const uint8_t *)lsn, strlen(lsn)});
+}
+
 /* The id is a version 7 UUID, which begins with its time. The seed also covers the file and the options, so that the
  * primary does not know a run that is continued with other ones. */
 static int take_id(struct replay_run *run, const char *id, const char *file, bool only_missing) {
@@ -57,11 +64,14 @@ static int call(const char *address, size_t argc, const void *const *argv, const
   return rc;
 }
 
-static int find_run(const struct replay_run *run, const char *address) {
-  const dw_token began = token_of_run(run, RUN_BEGAN);
+static int look_up(const char *address, dw_token token, char *kind) {
+  return call(address, 2, (const void *[]){"DW.BOOKED", token.bytes}, (size_t[]){strlen("DW.BOOKED"), TOKEN_BYTES},
+              kind);
+}
+
+static int find_run(const struct replay_run *run, const char *address, const char *erasure_mark) {
   char kind;
-  const int rc =
-      call(address, 2, (const void *[]){"DW.BOOKED", began.bytes}, (size_t[]){strlen("DW.BOOKED"), TOKEN_BYTES}, &kind);
+  int rc = look_up(address, token_of_run(run, RUN_BEGAN), &kind);
   if (rc) return rc;
   if (kind == '+')
     return dw_fail(DW_STALE,
@@ -74,30 +84,41 @@ static int find_run(const struct replay_run *run, const char *address) {
         "nothing was written: %s does not know the replay %s of this file with these options. If all of them "
         "are right, a failover has lost that whole replay; run it again without --resume",
         address, run->id);
-  return DW_OK;
+  rc = look_up(address, token_of_erasures(run, erasure_mark), &kind);
+  if (rc == DW_OK && kind != ':')
+    cli_wrong("diverged replay",
+              "warning: keys may have been erased since this replay began. A transaction that names such a key is now "
+              "left out, although the interrupted replay may have written some of its other keys");
+  return rc;
+}
+
+/* Only the primary knows the time by which it keeps tokens. If it does not make an id, this clock must do. */
+static int make_id(struct replay_run *run, const char *address, const char *file, bool only_missing) {
+  struct buf id = {0};
+  dw_token own;
+  int rc = cli_request(address, TIMEOUT_MS, "DW.TOKEN", &id);
+  if (rc == DW_OK && (rc = buf_append(&id, "", 1)) == DW_OK)
+    rc = take_id(run, (const char *)id.data, file, only_missing);
+  else if ((rc = dw_token_make(&own)) == DW_OK)
+    rc = take_id(run, prepared_id_text(&own).text, file, only_missing);
+  buf_free(&id);
+  return rc;
 }
 
 /* The write uses both commands that the run will need, so that a missing permission shows before the first key. */
-static int begin_run(struct replay_run *run, const char *address, const char *file, bool only_missing,
-                     uint64_t now_ms) {
-  dw_token id;
+static int begin_run(const struct replay_run *run, const char *address, const char *erasure_mark) {
+  const dw_token began = token_of_run(run, RUN_BEGAN), erasures = token_of_erasures(run, erasure_mark);
   char kind;
-  int rc = dw_token_make(&id);
-  if (rc) return rc;
-  if (now_ms) token_set_ms(&id, now_ms);
-  if ((rc = take_id(run, prepared_id_text(&id).text, file, only_missing))) return rc;
-  const dw_token began = token_of_run(run, RUN_BEGAN), unused = token_of_run(run, ELEMENT_WRITTEN);
-  return call(address, 4, (const void *[]){"DW.ONCE", began.bytes, "DW.REPLAYED", unused.bytes},
+  return call(address, 4, (const void *[]){"DW.ONCE", began.bytes, "DW.REPLAYED", erasures.bytes},
               (size_t[]){strlen("DW.ONCE"), TOKEN_BYTES, strlen("DW.REPLAYED"), TOKEN_BYTES}, &kind);
 }
 
-int replay_run_open(struct replay_run *run, const char *address, const char *file, const struct replay_options *o,
-                    uint64_t now_ms) {
-  if (o->resume) {
-    const int rc = take_id(run, o->resume, file, o->only_missing);
-    return rc ? rc : find_run(run, address);
-  }
-  const int rc = begin_run(run, address, file, o->only_missing, now_ms);
+int replay_run_open(struct replay_run *run, const struct erased_keys *primary, const char *file,
+                    const struct replay_options *o) {
+  const char *address = primary->address;
+  int rc = o->resume ? take_id(run, o->resume, file, o->only_missing) : make_id(run, address, file, o->only_missing);
+  if (rc || o->resume) return rc ? rc : find_run(run, address, primary->mark);
+  rc = begin_run(run, address, primary->mark);
   if (rc == DW_OK) {
     cli_wrong("diverged replay", "if this replay is interrupted, continue it with --resume %s", run->id);
     return DW_OK;

@@ -8,6 +8,7 @@
 #define DW_CLI_WAL_REPLAY_RUN_H
 
 #include "engine/collections/collection.h"
+#include "replication/cli/erased_keys.h"
 #include "replication/cli/wal/diverged.h"
 #include "wal/base/hash.h"
 
@@ -18,12 +19,12 @@ struct replay_run {
 };
 
 /* What a token records. */
-enum replay_fact { RUN_BEGAN, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED };
+enum replay_fact { RUN_BEGAN, RUN_SAW_ERASURES, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED };
 
 /* Begins a run in a zeroed struct, or finds the one in options->resume. Leaves the id of a new run empty, and prints a
- * warning, if the primary is too old or denies the commands. `now_ms` is the primary's time, or 0 if it is unknown. */
-int replay_run_open(struct replay_run *, const char *address, const char *file, const struct replay_options *,
-                    uint64_t now_ms);
+ * warning, if the primary is too old or denies the commands. */
+int replay_run_open(struct replay_run *, const struct erased_keys *primary, const char *file,
+                    const struct replay_options *);
 dw_token replay_run_token(const struct replay_run *, enum replay_fact, uint8_t ns, struct slice key,
                           struct slice element);
 

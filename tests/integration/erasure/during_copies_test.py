@@ -1,8 +1,10 @@
 """Tests an erasure that arrives while a command copies old data back.   usage: during_copies_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import pathlib
 import shutil
 import sys
+import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import await_complete, deliver, erase, erasures, start_named, token
@@ -126,6 +128,12 @@ def a_temporary_key_that_loses_elements_is_built_again(node):
         node.call("DEL", "customer")
 
 
+def unread_bytes(node):
+    """Returns the most bytes that wait on one of the node's client connections."""
+    rows = [line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return max(int(row[4].split(":")[1], 16) for row in rows if row[1].endswith(f":{node.resp:04X}"))
+
+
 def fail_without_the_guard(node, *words, denied="-dw.unlesserased"):
     add_user(node, "root")
     add_user(node, "limited", "~*", "+@read", "+@write", "+time", "+role", "+select", *denied.split())
@@ -139,13 +147,26 @@ def a_restore_without_the_guard_fails_only_if_it_has_undone_an_erasure(node):
     fail_without_the_guard(node, "restore", "copy", "--keys", "customer:", "--into")
     with relay_to(node, b"PEXPIRETIME", lambda: node.admin("DW.ERASE", "KEY", "unrelated")) as address:
         said = dabbawal("restore", "copy", "--keys", "other:", "--into", address, "--user", "limited", env=LOGIN)
-    assert f"{KEYS} keys were missing" in said and "erase" not in said.lower(), said
+    says(said, f"{KEYS} keys were missing", "If this command is killed")
 
 
 def a_user_who_may_not_ask_fails_after_the_last_write(node):
     node.start().set("customer:1", "old")
     copy_and_flush(node)
     fail_without_the_guard(node, "restore", "copy", "--keys", "", "--into", denied="-dw.erased -dw.erasuremark")
+
+
+def a_replay_through_the_router_asks_again_after_a_restart(old, new):
+    """The router repeats the writes that were in flight, and the restart has made their mark too old."""
+    def restart():
+        new.freeze()
+        threading.Thread(target=lambda: (await_("the writes", lambda: unread_bytes(new) > 1000), new.kill().start())).start()
+
+    file = diverge(old, new, write_keys)
+    erase(new, "unrelated")
+    with relay_to(Router(new.processes, new).start("--timeout=50s"), b"INCRBY", restart) as address:
+        says(dabbawal("diverged", "replay", file, "--to", address), f"{2 * KEYS + 3} keys written")
+    assert new.call("MGET", *(f"other:{i}" for i in range(KEYS))) == [str(i + 1) for i in range(KEYS)]
 
 
 def a_replay_without_the_guard_fails(old, new):
@@ -232,4 +253,5 @@ play(a_replay_stops_writing_erased_keys, a_restore_of_keys_stops_writing_erased_
      the_guard_refuses_only_keys_that_were_erased_since_its_mark, the_guard_grants_no_permission,
      a_guarded_command_has_its_own_events_and_replies, a_restore_continues_where_the_primary_cannot_tell,
      a_user_who_may_not_ask_fails_after_the_last_write, a_replay_without_the_guard_fails, a_refusal_leaves_the_token_unused,
-     more_erasures_than_the_primary_remembers_are_not_missed, the_guard_sees_an_erasure_that_a_second_link_widens)
+     more_erasures_than_the_primary_remembers_are_not_missed, the_guard_sees_an_erasure_that_a_second_link_widens,
+     a_replay_through_the_router_asks_again_after_a_restart)

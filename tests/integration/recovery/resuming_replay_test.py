@@ -7,7 +7,7 @@ import sys
 import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Router, dabbawal, tool
+from nodes import Router, dabbawal, faked_clock, tool
 from processes import await_
 from replays import diverge, relay_to
 from scenes import PASSWORD, add_user, play, says
@@ -51,7 +51,7 @@ def a_resumed_replay_writes_everything_once(old, new):
         last = resume(target, file, said)
         assert_written_once(new)
     says(last, "206 keys were finished", "0 keys written")
-    assert new.call("GET", "string") == "newer"
+    assert new.call("GET", "string") == "newer" and "warning" not in last, last
 
 
 def an_erasure_in_between_moves_no_element(old, new):
@@ -59,7 +59,7 @@ def an_erasure_in_between_moves_no_element(old, new):
     file = shutil.copy(diverge(old, new, write), "copy.blocks")
     said = interrupt(new, file)
     await_("the erasure", lambda: tool("erase", new.resp, "customer").returncode == 0)
-    says(resume(new, file, said), "1 commits were skipped")
+    says(resume(new, file, said), "1 commits were skipped", "may have written some of its other keys")
     assert_written_once(new)
     assert new.call("GET", "customer") is None
 
@@ -73,6 +73,16 @@ def a_key_that_the_replay_has_created_still_counts_as_missing(old, new):
     resume(new, file, interrupt(new, file, "--only-missing"), "--only-missing")
     assert_written_once(new)
     assert new.call("TTL", "jobs") > 0
+
+
+def a_replay_works_after_the_clock_was_set_back(old, new):
+    file = diverge(old, new, write)
+    old.stop()
+    new.stop().env = faked_clock(FAKETIME="+2d")
+    new.start().call("DW.ONCE", new.call("DW.TOKEN"), "SET", "written ahead", 1)
+    new.stop().env = {}
+    dabbawal("diverged", "replay", file, "--to", new.start().resp)
+    assert_written_once(new)
 
 
 def a_wrong_id_or_option_writes_nothing(old, new):
@@ -96,4 +106,5 @@ def a_user_without_tokens_is_told_whether_to_run_it_again(old, new):
 
 
 play(a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
-     a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again)
+     a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again,
+     a_replay_works_after_the_clock_was_set_back)
