@@ -38,6 +38,14 @@ static void walk_tree(struct collection *c, bool reverse) {
   tree_cursor_free(&cursor);
 }
 
+static void find_ranks(struct collection *c) {
+  struct tree_cursor cursor = {0};
+  uint64_t rank;
+  (void)tree_rank(c, element, &rank);
+  (void)tree_seek_rank(&cursor, c, c->count / 2, true);
+  tree_cursor_free(&cursor);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct collection c;
   if (size < 1) return 0;
@@ -47,6 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (data[0] & 0x80) CHECK(records_make_room(&c, SIZE_MAX / 2) == DW_OK);
     walk_tree(&c, false);
     walk_tree(&c, true);
+    if (c.type == VALUE_ZSET) find_ranks(&c);
     rc = c.type == VALUE_LIST ? use_list(&c) : use_map(&c);
     CHECK(rc == DW_OK || rc == DW_CORRUPT || rc == DW_INVALID);
   }

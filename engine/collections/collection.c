@@ -10,7 +10,7 @@
 #include "engine/expiry/ttl.h"
 #include "wal/base/status.h"
 
-enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2 };
+enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2, FLAG_COUNTED = 4 /* see tree_counts.c */ };
 
 #define METADATA_HEAD_BYTES (3 + (5 + COLLECTION_STATE_FIELDS) * VARINT64_BYTES)
 
@@ -45,6 +45,7 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
   c->complete = flags & FLAG_COMPLETE;
   *value = in;
   if (!c->large) return DW_OK;
+  if (c->type == VALUE_ZSET && !(flags & FLAG_COUNTED)) c->state[STATE_COUNTS_GENERATION]++;
   c->renewed_ms = c->put_records; /* they share a field */
   c->put_records = 0;
   if (!in.n || in.n > COLLECTION_ID_BYTES) return collection_damaged(c);
@@ -103,7 +104,8 @@ static int put_metadata(struct collection *c, uint64_t deadline_ms) {
   size_t n = 0;
   while (fields && !c->state[fields - 1]) fields--;
   bytes[n++] = (uint8_t)c->operation;
-  bytes[n++] = (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0));
+  bytes[n++] = (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0) |
+                         (c->large && c->type == VALUE_ZSET ? FLAG_COUNTED : 0));
   n += varint64_put(bytes + n, c->count);
   n += varint64_put(bytes + n, c->previous_count);
   n += varint64_put(bytes + n, c->large ? c->renewed_ms : c->put_records);

@@ -7,12 +7,19 @@
 #include "wal/base/status.h"
 
 #define RECORD_KEY_BYTES 1024u /* the longest key */
+/* Other writers wait while a commit is logged and applied. A collection with `may_stage` keeps its commits this small.
+ */
+#define STAGE_RECORDS 16384u
+#define STAGE_BYTES (2u << 20)
+
+#define STATE_COUNTS_GENERATION 0 /* in the `state` of a sorted set */
 
 enum record_kind {
   RECORD_FIELD = 'e',      /* map.c */
   RECORD_LONG_FIELD = 'h', /* map.c */
   RECORD_SLOT = 's',       /* map.c */
   RECORD_ITEM = 'i',       /* list.c */
+  RECORD_COUNTS = 'c',     /* tree_counts.c */
   RECORD_PAGE = 't'        /* tree.c. Streams use upper-case letters */
 };
 

@@ -1,38 +1,11 @@
-/* See tree.h.
- *
- *   't' page:u48 -> level:u8 entry*
- *   entry := length:varint key [child:u48 if level > 0]
- *
- * The root is page 0, and is missing if the tree is empty. An inner entry's key is the lower bound of its child; that
- * of a page's first entry is ignored. Empty pages are removed, but sparse ones are not merged. */
-#include "engine/collections/tree.h"
-
-#include "engine/collections/encoding.h"
-#include "engine/collections/records.h"
+/* See tree.h. tree_page.h has the stored form. */
+#include "engine/collections/tree_page.h"
 #include "engine/store/store.h"
 
 /* Each change logs a whole leaf. Inner pages change rarely, so they can be larger. */
-#define LEAF_BYTES 512u
+#define LEAF_BYTES 256u
 #define INNER_BYTES 1024u
-#define NUMBER_BYTES 6u
-#define ROOT 0
-#define MAX_LEVEL 48
-
-struct page_key {
-  uint8_t bytes[1 + NUMBER_BYTES];
-};
-
-struct entry {
-  size_t at, end; /* its extent in the page */
-  struct slice key;
-  uint64_t child;
-};
-
-static struct slice page_key(uint64_t number, struct page_key *k) {
-  k->bytes[0] = RECORD_PAGE;
-  put_big_endian(k->bytes + 1, number, NUMBER_BYTES);
-  return (struct slice){k->bytes, sizeof k->bytes};
-}
+_Static_assert(INNER_BYTES / (1 + NUMBER_BYTES) + 2 < MAX_CHILDREN, "the counts of an inner page must fit");
 
 static int compare(struct slice a, struct slice b) {
   return key_cmp(a.data, a.n, b.data, b.n);
@@ -40,29 +13,10 @@ static int compare(struct slice a, struct slice b) {
 
 /* ---- pages ----------------------------------------------------------------------------------------- */
 
-static uint8_t level_of(const struct buf *page) {
-  return page->data[0];
-}
-
-/* Returns false at the end of the page. */
-static inline bool entry_at(const struct buf *page, size_t at, struct entry *e) {
-  struct slice rest = {page->data + at, page->len - at};
-  const size_t child_bytes = level_of(page) ? NUMBER_BYTES : 0;
-  if (!take_bytes(&rest, &e->key) || rest.n < child_bytes) return false;
-  e->at = at;
-  e->end = page->len - rest.n + child_bytes;
-  return true;
-}
-
-static uint64_t child_of(const struct buf *page, const struct entry *e) {
-  return get_big_endian(page->data + e->end - NUMBER_BYTES, NUMBER_BYTES);
-}
-
-/* Reads a page whose level is less than `above`. A missing root is an empty leaf. */
-static int read_page(struct collection *c, uint64_t number, unsigned above, struct buf *page) {
+int tree_read_page(struct collection *c, uint64_t number, unsigned above, struct buf *page) {
   struct page_key key;
   struct slice value;
-  const int rc = records_get(c, page_key(number, &key), &value);
+  const int rc = records_get(c, page_key(RECORD_PAGE, number, &key), &value);
   if (rc == DW_NOT_FOUND && number == ROOT)
     return buf_splice(page, 0, page->len, &(struct slice){(const uint8_t *)"", 1}, 1);
   if (rc) return rc == DW_NOT_FOUND ? collection_damaged(c) : rc;
@@ -75,8 +29,8 @@ static int read_page(struct collection *c, uint64_t number, unsigned above, stru
 
 static int write_page(struct collection *c, uint64_t number, uint8_t level, const uint8_t *entries, size_t n) {
   struct page_key key;
-  if (!n) return records_delete(c, page_key(number, &key));
-  return records_put(c, page_key(number, &key), (const struct slice[]){{&level, 1}, {entries, n}}, 2);
+  if (!n) return records_delete(c, page_key(RECORD_PAGE, number, &key));
+  return records_put(c, page_key(RECORD_PAGE, number, &key), (const struct slice[]){{&level, 1}, {entries, n}}, 2);
 }
 
 static int write_whole_page(struct collection *c, uint64_t number, const struct buf *page) {
@@ -90,19 +44,20 @@ static int add_entry(struct buf *page, size_t at, struct slice key, uint64_t chi
   return buf_splice(page, at, 0, parts, level_of(page) ? 3 : 2);
 }
 
-/* Finds the entry of an inner page whose child covers the key or, with `before`, the keys just below it. */
-static int find_child(struct collection *c, const struct buf *page, struct slice key, bool before, struct entry *e) {
+int tree_find_child(struct collection *c, const struct buf *page, struct slice key, bool before, struct entry *e) {
   struct entry next;
+  size_t index = 0;
   if (!entry_at(page, 1, e)) return collection_damaged(c);
-  while (entry_at(page, e->end, &next) && ((before && !key.data) || compare(next.key, key) < !before)) *e = next;
+  for (; entry_at(page, e->end, &next) && ((before && !key.data) || compare(next.key, key) < !before); index++)
+    e->at = next.at, e->end = next.end, e->key = next.key;
+  e->index = index;
   e->child = child_of(page, e);
   return DW_OK;
 }
 
-/* Sets e->at to the first entry of a leaf that is not less than the key. Returns true if that entry is the key. */
-static bool find_in_leaf(const struct buf *page, struct slice key, struct entry *e) {
+bool tree_find_in_leaf(const struct buf *page, struct slice key, struct entry *e) {
   size_t at = 1;
-  for (; entry_at(page, at, e); at = e->end) {
+  for (e->index = 0; entry_at(page, at, e); at = e->end, e->index++) {
     const int order = compare(e->key, key);
     if (order >= 0) return order == 0;
   }
@@ -118,18 +73,17 @@ struct split {
   struct buf key;
 };
 
-/* Finds the entry that begins the right half. Each half of an inner page keeps two entries, so that long keys cannot
- * make the tree deep. Returns false if the page has too few. */
-static bool find_middle(const struct buf *page, struct entry *left, struct entry *right) {
-  const size_t least = level_of(page) ? 2 : 1;
-  size_t count = 0;
-  struct entry e = {.end = 1};
-  while (entry_at(page, e.end, &e)) count++;
+/* Finds the first entry that ends after `middle`, which begins the right half. Each half of an inner page keeps two
+ * entries, so that long keys cannot make the tree deep. Returns false if the page has too few. */
+static bool find_middle(const struct buf *page, size_t middle, struct entry *left, struct entry *right) {
+  const size_t least = level_of(page) ? 2 : 1, count = entry_count(page);
+  size_t i = 0;
   if (count < 2 * least || !entry_at(page, 1, right)) return false;
-  for (size_t i = 0; i < count - least && (i < least || right->at + right->end < page->len); i++) {
+  for (; i < count - least && (i < least || right->end <= middle); i++) {
     *left = *right;
     (void)entry_at(page, left->end, right);
   }
+  right->index = i;
   return true;
 }
 
@@ -140,56 +94,80 @@ static struct slice separator(struct slice left, struct slice right) {
   return (struct slice){right.data, n < right.n ? n + 1 : n};
 }
 
+/* Makes the counts at `index` and behind it those of two pages that were one. */
+static int count_halves(struct collection *c, struct counts *k, size_t index, uint64_t left, uint64_t right) {
+  memmove(&k->of[index + 1], &k->of[index], (k->n++ - index) * sizeof *k->of);
+  const int rc = counts_of_page(c, left, &k->of[index]);
+  return rc ? rc : counts_of_page(c, right, &k->of[index + 1]);
+}
+
 static int write_new_root(struct collection *c, uint8_t level, uint64_t left, const struct split *right) {
   struct buf root = {0};
+  struct counts k = {.n = 1};
   int rc = buf_append(&root, &level, 1);
   if (rc == DW_OK) rc = add_entry(&root, root.len, (struct slice){0}, left);
   if (rc == DW_OK) rc = add_entry(&root, root.len, buf_slice(&right->key), right->page);
   if (rc == DW_OK) rc = write_whole_page(c, ROOT, &root);
   buf_free(&root);
-  return rc;
+  if (rc || !has_counts(c, level)) return rc;
+  rc = count_halves(c, &k, 0, left, right->page);
+  return rc ? rc : counts_write(c, ROOT, k.of, k.n);
 }
 
-/* The tree of a small collection stays one page. */
-static int write_or_split(struct collection *c, uint64_t number, const struct buf *page, struct split *up) {
+/* A page on the way from the root to a leaf, and the entry that was followed in it. */
+struct step {
+  uint64_t number;
+  struct buf page;
+  struct entry entry;
+};
+
+/* The tree of a small collection stays one page. If a leaf's new key is its last, later ones probably follow it. It
+ * then begins the right half, which keeps the page that they log small. `k` is NULL if the page has no counts. */
+static int write_or_split(struct collection *c, const struct step *s, bool appends, const struct counts *k,
+                          struct split *up) {
+  const struct buf *page = &s->page;
   const uint8_t level = level_of(page);
   struct entry left = {0}, right = {0};
   up->page = 0;
-  if (!c->large || page->len <= (level ? INNER_BYTES : LEAF_BYTES) || !find_middle(page, &left, &right))
-    return write_whole_page(c, number, page);
+  if (!c->large || page->len <= (level ? INNER_BYTES : LEAF_BYTES) ||
+      !find_middle(page, appends ? s->entry.at : page->len / 2, &left, &right)) {
+    const int rc = write_whole_page(c, s->number, page);
+    return rc || !k ? rc : counts_write(c, s->number, k->of, k->n);
+  }
   const struct slice bound = level ? right.key : separator(left.key, right.key);
-  const uint64_t left_page = number == ROOT ? ++c->pages : number;
+  const uint64_t left_page = s->number == ROOT ? ++c->pages : s->number;
   up->page = ++c->pages;
   int rc = buf_splice(&up->key, 0, up->key.len, &bound, 1);
   if (rc == DW_OK) rc = write_page(c, left_page, level, page->data + 1, right.at - 1);
   if (rc == DW_OK) rc = write_page(c, up->page, level, page->data + right.at, page->len - right.at);
-  return rc || number != ROOT ? rc : write_new_root(c, (uint8_t)(level + 1), left_page, up);
+  if (rc == DW_OK && k) rc = counts_write(c, left_page, k->of, right.index);
+  if (rc == DW_OK && k) rc = counts_write(c, up->page, k->of + right.index, k->n - right.index);
+  if (rc || s->number != ROOT) return rc;
+  rc = write_new_root(c, (uint8_t)(level + 1), left_page, up);
+  up->page = 0;
+  return rc;
 }
 
-/* The pages from the root to a leaf, and the entry that was followed in each. */
 struct path {
   size_t depth;
   bool found;
-  struct step {
-    uint64_t number;
-    struct buf page;
-    struct entry entry;
-  } step[MAX_LEVEL + 1];
+  bool lacks_counts; /* some of the root's are unknown */
+  struct step step[MAX_LEVEL + 1];
 };
 
 static int find_path(struct collection *c, struct slice key, struct path *p) {
   uint64_t number = ROOT;
   p->depth = 0;
-  p->found = false;
+  p->found = p->lacks_counts = false;
   for (unsigned above = MAX_LEVEL; above;) {
     struct step *s = &p->step[p->depth++];
     *s = (struct step){.number = number};
-    int rc = read_page(c, number, above, &s->page);
+    int rc = tree_read_page(c, number, above, &s->page);
     if (rc) return rc;
     above = level_of(&s->page);
     if (!above)
-      p->found = find_in_leaf(&s->page, key, &s->entry);
-    else if ((rc = find_child(c, &s->page, key, false, &s->entry)))
+      p->found = tree_find_in_leaf(&s->page, key, &s->entry);
+    else if ((rc = tree_find_child(c, &s->page, key, false, &s->entry)))
       return rc;
     number = s->entry.child;
   }
@@ -200,48 +178,90 @@ static void path_free(struct path *p) {
   while (p->depth) buf_free(&p->step[--p->depth].page);
 }
 
+/* Reads a step's counts, and adds `change` to that of its entry. */
+static int read_and_add(struct collection *c, struct path *p, const struct step *s, int change, struct counts *k) {
+  const int rc = counts_read(c, s->number, &s->page, k);
+  if (rc) return rc;
+  for (size_t i = 0; s->number == ROOT && i < k->n; i++) p->lacks_counts |= !k->of[i];
+  if (k->of[s->entry.index]) k->of[s->entry.index] += (uint64_t)change;
+  return DW_OK;
+}
+
+/* Updates the counts of the first `steps` pages, which do not change otherwise, and frees the path. */
+static int finish_change(struct collection *c, struct path *p, size_t steps, int change, int rc) {
+  struct counts k;
+  for (size_t i = 0; rc == DW_OK && p->found == (change < 0) && i < steps && has_counts(c, level_of(&p->step[i].page));
+       i++)
+    if ((rc = read_and_add(c, p, &p->step[i], change, &k)) == DW_OK) rc = counts_write(c, p->step[i].number, k.of, k.n);
+  path_free(p);
+  return rc == DW_OK && p->lacks_counts ? counts_catch_up(c) : rc;
+}
+
+static int insert_child(struct collection *c, struct path *p, struct step *s, struct split *up) {
+  const bool counted = has_counts(c, level_of(&s->page));
+  struct counts k;
+  int rc = counted ? read_and_add(c, p, s, 0, &k) : DW_OK;
+  if (rc == DW_OK && counted) rc = count_halves(c, &k, s->entry.index, s->entry.child, up->page);
+  if (rc == DW_OK) rc = add_entry(&s->page, s->entry.end, buf_slice(&up->key), up->page);
+  return rc ? rc : write_or_split(c, s, false, counted ? &k : NULL, up);
+}
+
 int tree_insert(struct collection *c, struct slice key) {
   struct path p;
   struct split up = {0};
   int rc = find_path(c, key, &p);
-  for (size_t i = p.depth; rc == DW_OK && !p.found && i-- > 0;) {
-    struct step *s = &p.step[i];
-    rc = up.page ? add_entry(&s->page, s->entry.end, buf_slice(&up.key), up.page)
-                 : add_entry(&s->page, s->entry.at, key, 0);
-    if (rc == DW_OK) rc = write_or_split(c, s->number, &s->page, &up);
-    if (!up.page) break;
+  size_t i = p.depth - 1;
+  if (rc == DW_OK && !p.found) {
+    struct step *leaf = &p.step[i];
+    const bool appends = leaf->entry.at == leaf->page.len;
+    rc = add_entry(&leaf->page, leaf->entry.at, key, 0);
+    if (rc == DW_OK) rc = write_or_split(c, leaf, appends, NULL, &up);
   }
+  while (rc == DW_OK && up.page) rc = insert_child(c, &p, &p.step[--i], &up);
   buf_free(&up.key);
-  path_free(&p);
-  return rc;
+  return finish_change(c, &p, i, 1, rc);
 }
 
 /* ---- removing -------------------------------------------------------------------------------------- */
 
-/* Replaces a root that has only one child with that child. */
-static int shrink_root(struct collection *c, struct buf *root) {
+/* Replaces a root that has only one child with that child. `k` has the root's counts, if it has any. */
+static int shrink_root(struct collection *c, struct buf *root, struct counts *k) {
   struct entry only;
   int rc = DW_OK;
   while (rc == DW_OK && level_of(root) && entry_at(root, 1, &only) && only.end == root->len) {
     const uint64_t child = child_of(root, &only);
-    rc = read_page(c, child, level_of(root), root);
+    k->n = 0;
+    rc = tree_read_page(c, child, level_of(root), root);
     if (rc == DW_OK) rc = write_page(c, child, 0, NULL, 0);
+    if (rc || !has_counts(c, level_of(root))) continue;
+    rc = counts_read(c, child, root, k);
+    if (rc == DW_OK) rc = counts_write(c, child, NULL, 0);
   }
   return rc;
+}
+
+static int remove_entry(struct collection *c, struct step *s) {
+  const bool counted = has_counts(c, level_of(&s->page));
+  const size_t index = s->entry.index;
+  struct counts k;
+  int rc = counted ? counts_read(c, s->number, &s->page, &k) : DW_OK;
+  if (rc == DW_OK && counted) memmove(&k.of[index], &k.of[index + 1], (--k.n - index) * sizeof *k.of);
+  if (rc == DW_OK) rc = buf_splice(&s->page, s->entry.at, s->entry.end - s->entry.at, NULL, 0);
+  if (rc == DW_OK && s->number == ROOT) rc = shrink_root(c, &s->page, &k);
+  if (rc == DW_OK) rc = write_whole_page(c, s->number, &s->page);
+  return rc || !counted ? rc : counts_write(c, s->number, k.of, k.n);
 }
 
 int tree_remove(struct collection *c, struct slice key) {
   struct path p;
   int rc = find_path(c, key, &p);
-  for (size_t i = p.depth; rc == DW_OK && p.found && i-- > 0;) {
-    struct step *s = &p.step[i];
-    rc = buf_splice(&s->page, s->entry.at, s->entry.end - s->entry.at, NULL, 0);
-    if (rc == DW_OK && s->number == ROOT) rc = shrink_root(c, &s->page);
-    if (rc == DW_OK) rc = write_whole_page(c, s->number, &s->page);
+  size_t i = p.depth;
+  while (rc == DW_OK && p.found && i > 0) {
+    struct step *s = &p.step[--i];
+    rc = remove_entry(c, s);
     if (s->page.len > 1) break;
   }
-  path_free(&p);
-  return rc;
+  return finish_change(c, &p, i, -1, rc);
 }
 
 /* ---- cursors --------------------------------------------------------------------------------------- */
@@ -253,16 +273,16 @@ int tree_seek(struct tree_cursor *t, struct collection *c, struct slice from, bo
   t->reverse = reverse;
   t->more = false;
   for (unsigned above = MAX_LEVEL;;) {
-    int rc = read_page(c, e.child, above, &t->leaf);
+    int rc = tree_read_page(c, e.child, above, &t->leaf);
     if (rc) return rc;
     if (!(above = level_of(&t->leaf))) break;
-    if ((rc = find_child(c, &t->leaf, from, reverse, &e))) return rc;
+    if ((rc = tree_find_child(c, &t->leaf, from, reverse, &e))) return rc;
     if (reverse ? e.at == 1 : !entry_at(&t->leaf, e.end, &next)) continue;
     t->more = true;
     if ((rc = buf_splice(&t->bound, 0, t->bound.len, reverse ? &e.key : &next.key, 1))) return rc;
   }
   e.at = t->leaf.len;
-  if (from.data || !reverse) (void)find_in_leaf(&t->leaf, from, &e);
+  if (from.data || !reverse) (void)tree_find_in_leaf(&t->leaf, from, &e);
   t->at = e.at;
   return DW_OK;
 }

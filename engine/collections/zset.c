@@ -59,12 +59,24 @@ int zset_put(struct collection *c, struct slice member, double score) {
   return rc ? rc : zset_store(c, &e, score);
 }
 
+static int make_position(struct buf *key, double score, struct slice member, bool after) {
+  const int rc = make_key(key, sortable(score) + (after && !member.data), member.data ? member : (struct slice){0});
+  return rc == DW_OK && after && member.data ? buf_append(key, "", 1) : rc;
+}
+
 int zset_seek(struct tree_cursor *t, struct collection *c, double score, struct slice member, bool after,
               bool reverse) {
   struct buf key = {0};
-  int rc = make_key(&key, sortable(score) + (after && !member.data), member.data ? member : (struct slice){0});
-  if (rc == DW_OK && after && member.data) rc = buf_append(&key, "", 1);
+  int rc = make_position(&key, score, member, after);
   if (rc == DW_OK) rc = tree_seek(t, c, buf_slice(&key), reverse);
+  buf_free(&key);
+  return rc;
+}
+
+int zset_rank(struct collection *c, double score, struct slice member, bool after, uint64_t *rank) {
+  struct buf key = {0};
+  int rc = make_position(&key, score, member, after);
+  if (rc == DW_OK) rc = tree_rank(c, buf_slice(&key), rank);
   buf_free(&key);
   return rc;
 }

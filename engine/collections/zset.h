@@ -17,6 +17,8 @@ int zset_put(struct collection *, struct slice member, double score); /* map_fin
 /* Like tree_seek, to a score and a member. An empty member comes before all others with that score. With `after`, the
  * position is just past the member or, if member.data is NULL, past all members with that score. */
 int zset_seek(struct tree_cursor *, struct collection *, double score, struct slice member, bool after, bool reverse);
+/* Counts the members before such a position. */
+int zset_rank(struct collection *, double score, struct slice member, bool after, uint64_t *rank);
 /* Like tree_next. */
 int zset_next(struct tree_cursor *, struct slice *member, double *score);
 

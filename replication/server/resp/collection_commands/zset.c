@@ -131,7 +131,7 @@ COLLECTION_COMMAND(zrank, VALUE_ZSET) {
   uint64_t rank;
   int rc = map_find(c, cmd_arg(cmd, 2), &entry);
   if (rc || !entry.found) return rc ? rc : resp_nil(e->reply, e->proto);
-  rc = zset_rank(c, cmd_arg(cmd, 2), zset_score_of(entry.value), &rank);
+  rc = zset_rank(c, zset_score_of(entry.value), cmd_arg(cmd, 2), false, &rank);
   return rc ? rc : resp_int(e->reply, (long long)(cmd_is(cmd, 0, "zrank") ? rank : c->count - 1 - rank));
 }
 
@@ -178,7 +178,6 @@ static int zpop(struct key_command *e, const struct cmd *cmd) {
 }
 
 #define GROUP "sorted-set"
-#define RANK_COST "The cost follows the member's distance from the nearer end of the set."
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("zadd", -4, CMD_CHANGES, PERM_WRITE, run_mergeable_write, zadd, ONE_KEY, GROUP, "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
@@ -188,10 +187,10 @@ static struct cmd_spec specs[] = {
     COMMAND("zcard", 2, CMD_READ, PERM_READ, run_read_command, zcard, ONE_KEY, GROUP, "key", "Returns the number of members of a sorted set.", SAME),
     COMMAND("zscore", 3, CMD_READ, PERM_READ, run_read_command, zscore, ONE_KEY, GROUP, "key member", "Returns the score of a member of a sorted set, or nil.", SAME),
     COMMAND("zmscore", -3, CMD_READ, PERM_READ, run_read_command, zmscore, ONE_KEY, GROUP, "key member [member ...]", "Returns the score of each of the members of a sorted set, or nil.", SAME),
-    COMMAND("zrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The lowest score has rank 0.", RANK_COST),
-    COMMAND("zrevrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The highest score has rank 0.", RANK_COST),
-    COMMAND("zpopmin", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the lowest scores from a sorted set, and returns them with their scores.", SAME),
-    COMMAND("zpopmax", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the highest scores from a sorted set, and returns them with their scores.", SAME),
+    COMMAND("zrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The lowest score has rank 0.", SAME),
+    COMMAND("zrevrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The highest score has rank 0.", SAME),
+    COMMAND("zpopmin", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the lowest scores from a sorted set, and returns them with their scores.", SAME),
+    COMMAND("zpopmax", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the highest scores from a sorted set, and returns them with their scores.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(zset_commands, specs);

@@ -134,24 +134,23 @@ static int zremrangebylex(struct key_command *e, const struct cmd *cmd) {
 }
 
 #define GROUP "sorted-set"
-#define RANK_COST "A range of ranks also costs its distance from the nearer end of the set."
 #define RANGE_OPTIONS "[BYSCORE | BYLEX] [REV] [LIMIT offset count]"
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("zrange", -4, CMD_READ, PERM_READ, run_read_command, zrange, ONE_KEY, GROUP, "key start stop " RANGE_OPTIONS " [WITHSCORES]",
-            "Returns the members of a sorted set in a range of ranks, of scores (BYSCORE), or of members that all have the same score (BYLEX). REV begins with the highest.", RANK_COST),
+            "Returns the members of a sorted set in a range of ranks, of scores (BYSCORE), or of members that all have the same score (BYLEX). REV begins with the highest.", SAME),
     COMMAND("zrangestore", -5, CMD_CHANGES, READ_AND_WRITE | STORES_RESULT, run_write_command, zrangestore, TWO_KEYS, GROUP, "destination source start stop " RANGE_OPTIONS,
-            "Stores the result of ZRANGE as a sorted set, and returns its size.", RANK_COST),
-    COMMAND("zrevrange", -4, CMD_READ, PERM_READ, run_read_command, zrevrange, ONE_KEY, GROUP, "key start stop [WITHSCORES]", "The same as ZRANGE with REV.", RANK_COST),
+            "Stores the result of ZRANGE as a sorted set, and returns its size.", SAME),
+    COMMAND("zrevrange", -4, CMD_READ, PERM_READ, run_read_command, zrevrange, ONE_KEY, GROUP, "key start stop [WITHSCORES]", "The same as ZRANGE with REV.", SAME),
     COMMAND("zrangebyscore", -4, CMD_READ, PERM_READ, run_read_command, zrangebyscore, ONE_KEY, GROUP, "key min max [WITHSCORES] [LIMIT offset count]", "The same as ZRANGE with BYSCORE.", SAME),
     COMMAND("zrevrangebyscore", -4, CMD_READ, PERM_READ, run_read_command, zrevrangebyscore, ONE_KEY, GROUP, "key max min [WITHSCORES] [LIMIT offset count]", "The same as ZRANGE with BYSCORE and REV.", SAME),
     COMMAND("zrangebylex", -4, CMD_READ, PERM_READ, run_read_command, zrangebylex, ONE_KEY, GROUP, "key min max [LIMIT offset count]", "The same as ZRANGE with BYLEX.", SAME),
     COMMAND("zrevrangebylex", -4, CMD_READ, PERM_READ, run_read_command, zrevrangebylex, ONE_KEY, GROUP, "key max min [LIMIT offset count]", "The same as ZRANGE with BYLEX and REV.", SAME),
     COMMAND("zcount", 4, CMD_READ, PERM_READ, run_read_command, zcount, ONE_KEY, GROUP, "key min max", "Returns the number of members of a sorted set in a range of scores.",
-            "The cost follows the number of members inside the range or outside it, whichever is less."),
+            SAME),
     COMMAND("zlexcount", 4, CMD_READ, PERM_READ, run_read_command, zlexcount, ONE_KEY, GROUP, "key min max", "Returns the number of members in a range, for a sorted set whose scores are all the same.",
-            "The cost follows the number of members in the range, unless the range is `- +`."),
-    COMMAND("zremrangebyrank", 4, CMD_CHANGES, PERM_WRITE, run_write_command, zremrangebyrank, ONE_KEY, GROUP, "key start stop", "Removes the members of a sorted set in a range of ranks, and returns their number.", RANK_COST),
+            SAME),
+    COMMAND("zremrangebyrank", 4, CMD_CHANGES, PERM_WRITE, run_write_command, zremrangebyrank, ONE_KEY, GROUP, "key start stop", "Removes the members of a sorted set in a range of ranks, and returns their number.", SAME),
     COMMAND("zremrangebyscore", 4, CMD_CHANGES, PERM_WRITE, run_write_command, zremrangebyscore, ONE_KEY, GROUP, "key min max", "Removes the members of a sorted set in a range of scores, and returns their number.", SAME),
     COMMAND("zremrangebylex", 4, CMD_CHANGES, PERM_WRITE, run_write_command, zremrangebylex, ONE_KEY, GROUP, "key min max", "Removes the members in a range from a sorted set whose scores are all the same, and returns their number.", SAME),
 };

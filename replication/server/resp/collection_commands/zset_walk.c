@@ -93,11 +93,7 @@ static uint64_t resolve_ranks(const struct collection *c, const struct zset_rang
 }
 
 static int go_to_rank(struct walker *w, struct collection *c, uint64_t rank, bool reverse) {
-  const bool turns = c->count - 1 - rank < rank;
-  int rc = step_from_end(w, c, reverse != turns);
-  for (uint64_t left = turns ? c->count - 1 - rank : rank; rc == DW_OK && left; left--) rc = step(w);
-  if (rc || !turns) return rc;
-  rc = zset_seek(&w->cursor, c, w->score, w->member, reverse, reverse);
+  const int rc = tree_seek_rank(&w->cursor, c, rank, reverse);
   return rc ? rc : step(w);
 }
 
@@ -138,56 +134,40 @@ int zset_walk(struct collection *c, const struct zset_range *r, zset_visit_fn vi
 
 /* ---- counting -------------------------------------------------------------------------------------- */
 
-/* A place between two members, as zset_seek takes it. `after` is used only without a member. */
-struct position {
-  double score;
-  struct slice member;
-  bool after;
-};
-
-static int seek_position(struct walker *w, struct collection *c, const struct position *p, bool reverse) {
-  return zset_seek(&w->cursor, c, p->score, p->member, p->after, reverse);
-}
-
-static bool is_before(const struct walker *w, const struct position *p) {
-  if (w->score != p->score) return w->score < p->score;
-  return p->after || key_cmp(w->member.data, w->member.n, p->member.data, p->member.n) < 0;
-}
-
-/* Counts the members inside and outside the range in turns, until one of the two counts is complete. */
-static int count_between(struct collection *c, const struct position *from, const struct position *to,
-                         uint64_t *count) {
-  struct walker inside = {0}, outside = {0};
-  bool below = true;
-  int rc = seek_position(&inside, c, from, false);
-  if (rc == DW_OK) rc = seek_position(&outside, c, from, true);
-  for (*count = 0; rc == DW_OK && (rc = step(&inside)) == DW_OK && is_before(&inside, to); ++*count) {
-    rc = step(&outside);
-    if (rc == DW_NOT_FOUND && below) {
-      below = false;
-      if ((rc = seek_position(&outside, c, to, false)) == DW_OK) rc = step(&outside);
-    }
-    if (rc != DW_NOT_FOUND) continue;
-    *count = c->count - *count;
-    break;
-  }
-  tree_cursor_free(&inside.cursor);
-  tree_cursor_free(&outside.cursor);
+/* A range of members is contiguous only if all have the same score. */
+static int find_common_score(struct collection *c, double *score, bool *is_common) {
+  struct walker w = {0};
+  int rc = step_from_end(&w, c, false);
+  *score = w.score;
+  if (rc == DW_OK) rc = step_from_end(&w, c, true);
+  *is_common = rc == DW_OK && w.score == *score;
+  tree_cursor_free(&w.cursor);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-int zset_count(struct collection *c, const struct zset_range *r, uint64_t *count) {
-  uint64_t first;
-  if (r->kind == BY_SCORE)
-    return count_between(c, &(struct position){.score = r->min.score, .after = r->min.exclusive},
-                         &(struct position){.score = r->max.score, .after = !r->max.exclusive}, count);
-  if (r->kind == BY_LEX && !(r->min.score < 0 && r->max.score > 0)) return zset_walk(c, r, NULL, NULL, count);
-  *count = r->kind == BY_LEX ? c->count : resolve_ranks(c, r, &first);
-  return DW_OK;
+/* Counts the members below a minimum, or those up to a maximum. */
+static int rank_of_bound(struct collection *c, const struct zset_range *r, bool upper, double common, uint64_t *rank) {
+  const struct zset_bound *b = upper ? &r->max : &r->min;
+  *rank = b->score > 0 ? c->count : 0;
+  if (r->kind == BY_LEX && b->score != 0) return DW_OK;
+  return zset_rank(c, r->kind == BY_LEX ? common : b->score, b->member, b->exclusive != upper, rank);
 }
 
-int zset_rank(struct collection *c, struct slice member, double score, uint64_t *rank) {
-  return count_between(c, &(struct position){.score = -INFINITY}, &(struct position){score, member, false}, rank);
+int zset_count(struct collection *c, const struct zset_range *r, uint64_t *count) {
+  uint64_t first = 0, end = 0;
+  double common = 0;
+  bool contiguous = true;
+  if (r->kind == BY_RANK) {
+    *count = resolve_ranks(c, r, &first);
+    return DW_OK;
+  }
+  const bool is_bounded = r->kind == BY_LEX && !(r->min.score < 0 && r->max.score > 0);
+  int rc = is_bounded ? find_common_score(c, &common, &contiguous) : DW_OK;
+  if (rc == DW_OK && !contiguous) return zset_walk(c, r, NULL, NULL, count);
+  if (rc == DW_OK) rc = rank_of_bound(c, r, false, common, &first);
+  if (rc == DW_OK) rc = rank_of_bound(c, r, true, common, &end);
+  *count = end > first ? end - first : 0;
+  return rc;
 }
 
 /* ---- removing and replying ------------------------------------------------------------------------- */

@@ -37,14 +37,12 @@ const char *zset_parse_range(const struct cmd *, size_t at, struct zset_range *)
 
 /* Calls `visit` for each member in the range, and sets *count to the number of calls. `visit` may be NULL. It may
  * remove the member, whose bytes are valid until it returns. It ends the walk with an error, or with DW_NOT_FOUND for
- * success. Ranks are found by walking from the nearer end. BY_LEX seeks only among the members with the first score. */
+ * success. BY_LEX seeks only among the members with the first score. */
 typedef int (*zset_visit_fn)(void *arg, struct slice member, double score);
 int zset_walk(struct collection *, const struct zset_range *, zset_visit_fn visit, void *arg, uint64_t *count);
-/* Counts the members in a range that has no offset or limit. BY_SCORE reads about twice the members inside the range or
- * twice those outside it, whichever is less. */
+/* Counts the members in a range that has no offset or limit. Takes logarithmic time, unless it is BY_LEX and the scores
+ * differ. */
 int zset_count(struct collection *, const struct zset_range *, uint64_t *count);
-/* Counts the members before one that exists, in the same way. */
-int zset_rank(struct collection *, struct slice member, double score, uint64_t *rank);
 /* Removes the members in a range that has no offset or limit. First calls `visit`, which may be NULL, for each. */
 int zset_remove_range(struct collection *, const struct zset_range *, zset_visit_fn visit, void *arg, uint64_t *count);
 

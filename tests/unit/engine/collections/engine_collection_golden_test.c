@@ -1,8 +1,10 @@
 /* Pins the stored form of all five collection types, small and large, in tests/golden/collections.
  *
  * The file lists the records of a store in hexadecimal, one per line, with the value tag replaced by zeros. Today's
- * code must write exactly these records, and must read them. If this test fails, the code no longer agrees with
- * existing data directories: add a required feature instead of changing the file. DW_WRITE_GOLDEN=1 creates the file.
+ * code must read them. It must write exactly those of tests/golden/collections-counted, which differ only in ways
+ * that the older releases can read and change. If this test fails, the code no longer agrees with
+ * existing data directories: add a required feature instead of changing the file. DW_WRITE_GOLDEN=1 creates the second
+ * file.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -106,9 +108,9 @@ static void append_namespace(struct buf *text, uint8_t ns) {
   dw_iter_destroy(it);
 }
 
-static struct buf read_golden(void) {
+static struct buf read_golden(const char *path) {
   struct buf file = {0};
-  OK(env_read_file(env_posix(), DW_GOLDEN_DIR "/collections", 1u << 20, &file.data, &file.len));
+  OK(env_read_file(env_posix(), path, 1u << 20, &file.data, &file.len));
   return file;
 }
 
@@ -122,8 +124,8 @@ START_TEST(collections_are_stored_as_in_the_golden_file) {
   append_namespace(&text, NS_ELEMENTS);
   append_namespace(&text, NS_OWNERS);
   if (getenv("DW_WRITE_GOLDEN"))
-    OK(env_write_file_atomic(env_posix(), DW_GOLDEN_DIR, "collections", text.data, text.len));
-  struct buf file = read_golden();
+    OK(env_write_file_atomic(env_posix(), DW_GOLDEN_DIR, "collections-counted", text.data, text.len));
+  struct buf file = read_golden(DW_GOLDEN_DIR "/collections-counted");
   size_t at = 0, line = 1;
   while (at < file.len && at < text.len && file.data[at] == text.data[at]) line += file.data[at++] == '\n';
   ck_assert_msg(at == file.len && at == text.len, "the records differ from line %zu of the golden file", line);
@@ -144,7 +146,7 @@ static size_t take_hex(uint8_t **at, uint8_t **bytes) {
 }
 
 static void load_golden(void) {
-  struct buf file = read_golden();
+  struct buf file = read_golden(DW_GOLDEN_DIR "/collections");
   dw_batch *b = dw_batch_create();
   b->tag = engine_value_tag(e);
   OK(features_require(e, b, BLOCK_FEATURE_COLLECTIONS));
