@@ -92,6 +92,13 @@ int key_add_elements(struct key_command *e, const struct cmd *cmd, uint8_t type,
   return rc;
 }
 
+int key_pop_elements(struct key_command *e, const struct cmd *cmd, uint8_t type, collection_command_fn run) {
+  long long count;
+  if (cmd->argc == 3 && (!cmd_int(cmd, 2, &count) || count < 0))
+    return resp_error(e->reply, "ERR value is out of range, must be positive");
+  return key_add_elements(e, cmd, type, run);
+}
+
 int key_close_shared(struct key_command *e, bool save) {
   struct shared_collection *shared = e->shared;
   e->shared = NULL;

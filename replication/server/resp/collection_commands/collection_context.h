@@ -28,6 +28,8 @@ int key_with_collection(struct key_command *, const struct cmd *, uint8_t type, 
 /* The same for a command that only adds elements, and that run_mergeable_write may merge with the commands after it.
  * Merged commands share the open collection, and their calls of key_save take effect together. */
 int key_add_elements(struct key_command *, const struct cmd *, uint8_t type, collection_command_fn run);
+/* The same for a pop. It first checks the optional count in argument 2. */
+int key_pop_elements(struct key_command *, const struct cmd *, uint8_t type, collection_command_fn run);
 /* For the executor: closes that shared collection, and saves it first if `save` is true. */
 int key_close_shared(struct key_command *, bool save);
 

@@ -35,29 +35,18 @@ int list_pop_many(struct key_command *e, struct collection *c, enum list_end end
   return rc ? rc : pop_array(e, c, end, count);
 }
 
-static int pop(struct key_command *e, const struct cmd *cmd, enum list_end end) {
-  const bool counted = cmd->argc == 3;
+static int pop_counted(struct key_command *e, const struct cmd *cmd, struct collection *c) {
+  const enum list_end end = cmd_is(cmd, 0, "lpop") ? LIST_LEFT : LIST_RIGHT;
   long long count = 0;
-  struct collection c;
-  if (cmd->argc > 3)
-    return resp_error(e->reply, "ERR wrong number of arguments for '%s' command", end == LIST_LEFT ? "lpop" : "rpop");
-  if (counted && (!cmd_int(cmd, 2, &count) || count < 0))
-    return resp_error(e->reply, "ERR value is out of range, must be positive");
-  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_LIST, &c);
-  if (rc == DW_OK && !c.exists)
-    rc = counted ? resp_nil_array(e->reply, e->proto) : resp_nil(e->reply, e->proto);
-  else if (rc == DW_OK)
-    rc = counted ? pop_array(e, &c, end, (uint64_t)count) : pop_elements(e, &c, end, 1);
-  collection_close(&c);
-  return rc;
+  const bool counted = cmd->argc == 3 && cmd_int(cmd, 2, &count);
+  if (!c->count) return counted ? resp_nil_array(e->reply, e->proto) : resp_nil(e->reply, e->proto);
+  return counted ? pop_array(e, c, end, (uint64_t)count) : pop_elements(e, c, end, 1);
 }
 
-static int lpop(struct key_command *e, const struct cmd *cmd) {
-  return pop(e, cmd, LIST_LEFT);
-}
-
-static int rpop(struct key_command *e, const struct cmd *cmd) {
-  return pop(e, cmd, LIST_RIGHT);
+static int pop(struct key_command *e, const struct cmd *cmd) {
+  if (cmd->argc <= 3) return key_pop_elements(e, cmd, VALUE_LIST, pop_counted);
+  return resp_error(e->reply, "ERR wrong number of arguments for '%s' command",
+                    cmd_is(cmd, 0, "lpop") ? "lpop" : "rpop");
 }
 
 /* The push is saved first, so a list that is moved onto itself never becomes empty and keeps its TTL. */
@@ -93,8 +82,8 @@ static int rpoplpush(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("lpop", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, lpop, ONE_KEY, "list", "key [count]", "Removes and returns the first elements of a list.", SAME),
-    COMMAND("rpop", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, rpop, ONE_KEY, "list", "key [count]", "Removes and returns the last elements of a list.", SAME),
+    COMMAND("lpop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, pop, ONE_KEY, "list", "key [count]", "Removes and returns the first elements of a list.", SAME),
+    COMMAND("rpop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, pop, ONE_KEY, "list", "key [count]", "Removes and returns the last elements of a list.", SAME),
     COMMAND("lmove", 5, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, lmove, TWO_KEYS, "list", "source destination LEFT|RIGHT LEFT|RIGHT", "Moves an element from one end of a list to one end of another, and returns it.", SAME),
     COMMAND("rpoplpush", 3, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, rpoplpush, TWO_KEYS, "list", "source destination", "Moves the last element of a list to the start of another, and returns it.", SAME),
 };

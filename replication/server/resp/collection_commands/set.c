@@ -44,18 +44,16 @@ static int pop_members(struct key_command *e, struct collection *c, uint64_t n) 
   return rc || !n ? rc : key_save(e, c, DID_SPOP);
 }
 
-static int spop(struct key_command *e, const struct cmd *cmd) {
-  struct collection c;
+static int pop_counted(struct key_command *e, const struct cmd *cmd, struct collection *c) {
   long long count = 1;
-  if (cmd->argc > 3) return resp_error(e->reply, SYNTAX_ERROR);
-  if (cmd->argc == 3 && (!cmd_int(cmd, 2, &count) || count < 0))
-    return resp_error(e->reply, "ERR value is out of range, must be positive");
-  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_SET, &c);
-  const uint64_t n = (uint64_t)count < c.count ? (uint64_t)count : c.count;
-  if (rc == DW_OK) rc = cmd->argc == 3 ? resp_set(e->reply, e->proto, n) : n ? DW_OK : resp_nil(e->reply, e->proto);
-  if (rc == DW_OK) rc = pop_members(e, &c, n);
-  collection_close(&c);
-  return rc;
+  const bool counted = cmd->argc == 3 && cmd_int(cmd, 2, &count);
+  const uint64_t n = (uint64_t)count < c->count ? (uint64_t)count : c->count;
+  const int rc = counted ? resp_set(e->reply, e->proto, n) : n ? DW_OK : resp_nil(e->reply, e->proto);
+  return rc ? rc : pop_members(e, c, n);
+}
+
+static int spop(struct key_command *e, const struct cmd *cmd) {
+  return cmd->argc > 3 ? resp_error(e->reply, SYNTAX_ERROR) : key_pop_elements(e, cmd, VALUE_SET, pop_counted);
 }
 
 /* ---- intersection, union and difference ------------------------------------------------------------ */
@@ -180,7 +178,7 @@ static int sintercard(struct key_command *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("sadd", -3, CMD_CHANGES, PERM_WRITE, run_mergeable_write, sadd, ONE_KEY, "set", "key member [member ...]", "Adds members to a set, and returns how many of them are new.", SAME),
     COMMAND("smove", 4, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, smove, TWO_KEYS, "set", "source destination member", "Moves a member from one set to another.", SAME),
-    COMMAND("spop", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, spop, ONE_KEY, "set", "key [count]", "Removes and returns random members of a set.", SAME),
+    COMMAND("spop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, spop, ONE_KEY, "set", "key [count]", "Removes and returns random members of a set.", SAME),
     COMMAND("sinter", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members that are in all of the sets.", SAME),
     COMMAND("sintercard", -3, CMD_READ, PERM_READ, run_read_command, sintercard, KEYS_FOUND_BY(keys_counted_at_1), "set", "numkeys key [key ...] [LIMIT limit]", "Counts the members that are in all of the sets, up to the limit.", SAME),
     COMMAND("sunion", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members that are in any of the sets.", "The result must be small enough for SUNIONSTORE."),

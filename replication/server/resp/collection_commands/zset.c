@@ -163,18 +163,14 @@ int zset_pop_many(struct key_command *e, struct collection *c, bool highest, uin
   return rc ? rc : pop_array(e, c, highest, count, NESTED_SCORES);
 }
 
-static int zpop(struct key_command *e, const struct cmd *cmd) {
-  const bool counted = cmd->argc == 3;
+static int pop_counted(struct key_command *e, const struct cmd *cmd, struct collection *c) {
   long long count = 1;
-  struct collection c;
-  if (cmd->argc > 3) return resp_error(e->reply, SYNTAX_ERROR);
-  if (counted && (!cmd_int(cmd, 2, &count) || count < 0))
-    return resp_error(e->reply, "ERR value is out of range, must be positive");
-  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_ZSET, &c);
-  if (rc == DW_OK)
-    rc = pop_array(e, &c, cmd_is(cmd, 0, "zpopmax"), (uint64_t)count, counted ? with_scores(e) : FLAT_SCORES);
-  collection_close(&c);
-  return rc;
+  const bool counted = cmd->argc == 3 && cmd_int(cmd, 2, &count);
+  return pop_array(e, c, cmd_is(cmd, 0, "zpopmax"), (uint64_t)count, counted ? with_scores(e) : FLAT_SCORES);
+}
+
+static int zpop(struct key_command *e, const struct cmd *cmd) {
+  return cmd->argc > 3 ? resp_error(e->reply, SYNTAX_ERROR) : key_pop_elements(e, cmd, VALUE_ZSET, pop_counted);
 }
 
 #define GROUP "sorted-set"

@@ -409,10 +409,11 @@ int job_run(struct job *j, struct key_command *e) {
     const struct cmd cmd = job_command(j, k);
     const key_command_fn key_command = key_command_of(&cmd);
     const size_t before = e->reply->len;
+    if (j->merged_bytes && !e->room) e->bytes_needed = 0; /* the limit on a reply applies to each merged command */
     rc = key_command ? key_command_run(key_command, e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
     if (j->two_phase && rc == DW_OK && e->reply->len > before && e->reply->data[before] == '-')
       rc = two_phase_command_failed(k, e->reply->data + before, e->reply->len - before);
-    if (rc == DW_OK && e->reply->len > OUT_HARD)
+    if (rc == DW_OK && !j->merged_bytes && e->reply->len > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }
   const int saved = e->shared ? key_close_shared(e, rc == DW_OK) : DW_OK;

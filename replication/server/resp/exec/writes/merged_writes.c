@@ -1,6 +1,8 @@
 /* See merged_writes.h. */
 #include "replication/server/resp/exec/writes/merged_writes.h"
 
+#include <stdlib.h>
+
 #include "replication/server/config/event_classes.h"
 #include "engine/conditional/key_waits.h"
 #include "replication/server/resp/conn.h"
@@ -48,6 +50,10 @@ static struct job *build_job(struct resp_parser *parser, struct command_prefix f
   return NULL;
 }
 
+static bool is_pop(const struct cmd_spec *spec) {
+  return spec->arity == -2; /* the commands that add need more than a key */
+}
+
 struct job *merged_job_create(const struct conn *c, const struct cmd *cmd) {
   const uint8_t *data = c->input.buf.data + c->input.used;
   const size_t received = c->input.buf.len - c->input.used, n = received < LARGE_COMMAND ? received : LARGE_COMMAND;
@@ -58,6 +64,7 @@ struct job *merged_job_create(const struct conn *c, const struct cmd *cmd) {
   if (events_are_on(c->s->opt.keyspace_events)) return NULL; /* each command must have its own event */
   /* A blocked client must get the element of the first command, not the best one of all. */
   if (c->current.spec->flags & CMD_FORMAT_2 && key_waits_any_write(c->s->e)) return NULL;
+  if (cmd->argc > 2 && is_pop(c->current.spec)) return NULL; /* together they might exceed the size of a commit */
   if (*data != '*' || c->input.parser.argc != cmd->argc) return NULL;
   const struct command_prefix first = {data, (size_t)(cmd->argv[1] - data) + cmd->argl[1]};
   if (!has_prefix(data + bytes, n - bytes, first)) return NULL;
@@ -81,6 +88,14 @@ void merged_job_consume(struct conn *c, const struct job *j) {
   count_more(&c->l->counts.by_command[c->current.spec->index].calls, j->count - 1);
 }
 
+/* Returns the offset after the line that begins at `at`, and after its data if it begins a bulk string. */
+static size_t next_line(const struct buf *replies, size_t at) {
+  const uint8_t *line = replies->data + at, *end = at < replies->len ? memchr(line, '\n', replies->len - at) : NULL;
+  if (!end) return replies->len;
+  const long long bulk = *line == '$' ? strtoll((const char *)line + 1, NULL, 10) : -1;
+  return (size_t)(end + 1 - replies->data) + (bulk < 0 ? 0 : (size_t)bulk + 2);
+}
+
 void merged_job_reply(struct conn *c, const struct job *j, const struct buf *replies, int rc,
                       const struct dw_message *why) {
   struct loop_counts *counts = &c->l->counts;
@@ -89,9 +104,8 @@ void merged_job_reply(struct conn *c, const struct job *j, const struct buf *rep
     count_more(&counts->by_command[resp_find(j->argv[0], j->argl[0])->index].failed, j->count - 1);
     return;
   }
-  for (size_t i = 1; i + 1 < replies->len; i++) {
-    if (replies->data[i - 1] != '\n' || replies->data[i] != '-') continue;
-    if (replies->data[i + 1] < 'A' || replies->data[i + 1] > 'Z') continue; /* a negative score */
+  for (size_t i = next_line(replies, 0); i < replies->len; i = next_line(replies, i)) {
+    if (replies->data[i] != '-') continue;
     count_up(&counts->errors);
     stats_error(c->l, replies->data + i + 1, replies->len - i - 1);
   }

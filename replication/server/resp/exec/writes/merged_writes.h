@@ -1,4 +1,4 @@
-/* Merges pipelined commands that add to one key, such as APPEND or RPUSH, into one job.
+/* Merges pipelined commands that add to one key or pop from it, such as APPEND, RPUSH or LPOP, into one job.
  *
  * The log holds whole values, so each commit of an APPEND costs as much as a SET of the result, and each commit to a
  * collection logs its metadata. A job logs these once. Commands are merged if they have the same name and key, follow
