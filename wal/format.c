@@ -91,6 +91,7 @@ static const struct {
     {BLOCK_FEATURE_RESIDENCY, "residency"},
     {BLOCK_FEATURE_ERASURE, "erasure"},
     {BLOCK_FEATURE_TWO_PHASE_COMMIT, "two-phase-commit"},
+    {BLOCK_FEATURE_STAGED_RESULTS, "staged-results"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

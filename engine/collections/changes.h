@@ -31,7 +31,7 @@ struct change {
   bool emptied;               /* the last element was removed, so the key was deleted */
   uint8_t old_ns;             /* with old_key, the key that RENAME or MOVE deleted; otherwise 0 */
   struct slice old_key;
-  struct slice records; /* private */
+  struct slice records; /* the operations that change_next_element reads; it skips those of other collections */
 };
 
 struct change_reader {

@@ -7,6 +7,7 @@
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/long_write.h"
 #include "engine/expiry/ttl.h"
 #include "wal/base/status.h"
 
@@ -81,19 +82,35 @@ void collection_clear(struct collection *c) {
 /* ---- saving ---------------------------------------------------------------------------------------- */
 
 /* The owner record lets the background cleanup find out whether a key still refers to the id. */
-static int put_owner(struct collection *c) {
+static int put_owner(struct collection *c, dw_batch *out) {
   struct buf owner = {0};
   int rc = buf_splice(&owner, 0, 0, (const struct slice[]){{&c->ns, 1}, c->key}, 2);
-  if (rc == DW_OK) rc = batch_put_in(c->keyspace.out, NS_OWNERS, c->id, c->id_n, owner.data, owner.len);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_OWNERS, c->id, c->id_n, owner.data, owner.len);
   buf_free(&owner);
   return rc;
 }
 
-/* The id is the position of its owner record in the log. So it is never reused, and no id is a prefix of another. */
-static int assign_id(struct collection *c) {
-  c->id_n = varint64_put(c->id, write_view_lsn(c->keyspace.log));
-  c->id_n += varint64_put(c->id + c->id_n, dw_batch_count(c->keyspace.out));
-  return put_owner(c);
+/* An id is never reused, and no id is a prefix of another. */
+static int assign_id(struct collection *c, dw_batch *out) {
+  const struct log_name name = write_view_new_name(c->keyspace.log, out);
+  c->id_n = varint64_put(c->id, name.lsn);
+  c->id_n += varint64_put(c->id + c->id_n, name.number);
+  return put_owner(c, out);
+}
+
+/* Each part has the owner record, so that an erasure can tell whose elements the commit holds. */
+int collection_stage(struct collection *c) {
+  struct write_view *v = c->keyspace.log;
+  c->may_stage = v && (c->id_n || write_view_may_stage(v, c->key.data, c->key.n));
+  if (!c->may_stage) return DW_OK;
+  if (!write_view_on_worker(v)) return write_view_expect_long(v);
+  dw_batch part = {.tag = c->keyspace.out->tag};
+  int rc = batch_check_key(c->key.data, c->key.n);
+  if (rc == DW_OK) rc = (c->id_n ? put_owner : assign_id)(c, &part);
+  if (rc == DW_OK) rc = records_write(c, &part);
+  if (rc == DW_OK) rc = write_view_stage(v, &part);
+  buf_free(&part.body);
+  return rc;
 }
 
 static int put_metadata(struct collection *c, uint64_t deadline_ms) {
@@ -145,11 +162,12 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   c->saved_count = c->count;
   c->unsaved_records = 0;
   c->exists = !empty;
+  c->may_stage = false;
   int rc = batch_check_key(c->key.data, c->key.n);
   if (rc == DW_OK) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_COLLECTIONS);
   if (rc == DW_OK && c->deadline_ms && !empty) rc = ttl_add_hint(k->log, k->out, c->ns, c->key.data);
-  if (rc == DW_OK && c->large && !c->id_n) rc = assign_id(c);
-  if (rc == DW_OK && c->large) rc = records_write(c);
+  if (rc == DW_OK && c->large && !c->id_n) rc = assign_id(c, k->out);
+  if (rc == DW_OK && c->large) rc = records_write(c, k->out);
   if (rc == DW_OK) rc = put_metadata(c, empty ? 0 : c->deadline_ms);
   return rc || !empty ? rc : delete_key(c);
 }
@@ -159,7 +177,7 @@ int collection_rename(struct collection *c, uint8_t ns, struct slice key, enum c
   const struct slice old_key = c->key;
   c->ns = ns;
   c->key = key;
-  int rc = c->id_n ? put_owner(c) : DW_OK;
+  int rc = c->id_n ? put_owner(c, c->keyspace.out) : DW_OK;
   if (rc == DW_OK) rc = collection_save(c, operation);
   return rc ? rc : batch_delete_in(c->keyspace.out, old_ns, old_key.data, old_key.n);
 }

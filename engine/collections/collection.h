@@ -6,7 +6,7 @@
  *
  *   collection_open -> the functions of map.h, list.h, zset.h or stream.h -> collection_save -> collection_close
  *
- * Changes stay in the handle until collection_save, so an operation that fails halfway writes nothing. One thread uses
+ * No key shows a change until collection_save, so an operation that fails halfway has no effect. One thread uses
  * a handle, and only while its keyspace is valid. Two handles that are open at the same time must not both change the
  * same key. Unless a comment says otherwise, every function in this folder may return DW_NO_MEMORY, DW_CORRUPT,
  * DW_INVALID for a size limit, and the errors of a read. The caller must pass those on unchanged, and may then only
@@ -60,6 +60,7 @@ struct collection {
   uint64_t deadline_ms; /* the key's expiry time, or 0; the caller may change it before collection_save */
   bool exists;          /* the key exists */
   bool large;
+  bool may_stage; /* set it in a new collection that replaces its key, to let a long write log its records in parts */
   uint64_t state[COLLECTION_STATE_FIELDS]; /* belongs to the type; 0 in a new collection */
 
   /* What the stored metadata says about the command that wrote it, for readers of the log (changes.h). */

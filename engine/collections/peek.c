@@ -1,7 +1,9 @@
 /* See peek.h. */
 #include "engine/collections/peek.h"
 
+#include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
+#include "engine/conditional/long_write.h"
 #include "engine/store/store.h"
 
 static bool only_removes(enum collection_operation operation) {
@@ -36,6 +38,7 @@ bool collection_peek(const struct value_head *head, const void *metadata, size_t
   *out = (struct collection_summary){.bytes = c.bytes,
                                      .id = {rest.data, c.id_n},
                                      .renamed = c.operation == DID_RENAME,
+                                     .staged = c.large && !c.complete && !c.previous_count,
                                      .shrinks = only_removes(c.operation)};
   return true;
 }
@@ -43,4 +46,11 @@ bool collection_peek(const struct value_head *head, const void *metadata, size_t
 dw_range collection_record_range(struct slice id, uint8_t end[COLLECTION_ID_BYTES]) {
   const size_t n = prefix_end(memcpy(end, id.data, id.n), id.n);
   return (dw_range){id.data, id.n, n ? end : NULL, n};
+}
+
+bool collection_may_be_unfinished(struct slice id, dw_lsn bound, dw_lsn *lsn) {
+  struct log_name name = {0};
+  const bool parsed = take_varint(&id, &name.lsn) && take_varint(&id, &name.number);
+  *lsn = name.lsn;
+  return parsed && long_write_may_publish(name, bound);
 }

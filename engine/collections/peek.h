@@ -8,6 +8,7 @@ struct collection_summary {
   uint64_t bytes;  /* the total size of the elements */
   struct slice id; /* points into the metadata; empty if the collection is small */
   bool renamed;    /* the operation that wrote the metadata has renamed the key */
+  bool staged;     /* earlier commits have logged its elements */
   bool shrinks;    /* that operation can only remove data */
 };
 
@@ -17,5 +18,9 @@ bool collection_peek(const struct value_head *, const void *metadata, size_t n, 
 
 /* Returns the range of NS_ELEMENTS that holds a large collection's records. It points to the id and to `end`. */
 dw_range collection_record_range(struct slice id, uint8_t end[COLLECTION_ID_BYTES]);
+
+/* Returns true if a key may yet come to refer to the id, and sets *lsn to an LSN before its records. `bound` is from
+ * long_writes_bound. */
+bool collection_may_be_unfinished(struct slice id, dw_lsn bound, dw_lsn *lsn);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/engine.h"
 #include "engine/conditional/conditional_write.h"
 #include "wal/base/index/key_hash.h"
@@ -105,7 +106,7 @@ static void free_changes(struct record_changes *t) {
   hash_index_free(&t->index);
 }
 
-int records_write(struct collection *c) {
+int records_write(struct collection *c, dw_batch *out) {
   const struct record_changes *t = &c->changes;
   const struct record_change *entries = t->index.entries;
   uint8_t room[COLLECTION_ID_BYTES + RECORD_KEY_BYTES];
@@ -114,9 +115,8 @@ int records_write(struct collection *c) {
     const struct record_change *e = &entries[i];
     const uint8_t *bytes = t->bytes.data + e->at;
     const struct slice key = stored_key(c, (struct slice){bytes, e->klen}, room);
-    if (e->does & CHANGE_PUT)
-      rc = batch_put_in(c->keyspace.out, NS_ELEMENTS, key.data, key.n, bytes + e->klen, e->vlen);
-    if (rc == DW_OK && e->does & CHANGE_DELETE) rc = batch_delete_in(c->keyspace.out, NS_ELEMENTS, key.data, key.n);
+    if (e->does & CHANGE_PUT) rc = batch_put_in(out, NS_ELEMENTS, key.data, key.n, bytes + e->klen, e->vlen);
+    if (rc == DW_OK && e->does & CHANGE_DELETE) rc = batch_delete_in(out, NS_ELEMENTS, key.data, key.n);
   }
   free_changes(&c->changes);
   return rc;
@@ -197,7 +197,12 @@ int records_get(struct collection *c, struct slice key, struct slice *value) {
 }
 
 int records_put(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
-  return c->large ? add_change(&c->changes, CHANGE_PUT, key, parts, count) : put_inline(c, key, parts, count);
+  const struct record_changes *t = &c->changes;
+  int rc = c->keyspace.log ? write_view_step(c->keyspace.log) : DW_OK;
+  if (rc || !c->large) return rc ? rc : put_inline(c, key, parts, count);
+  rc = add_change(&c->changes, CHANGE_PUT, key, parts, count);
+  const bool stages = c->may_stage && (t->index.count >= STAGE_RECORDS || t->bytes.len >= STAGE_BYTES);
+  return rc == DW_OK && stages ? collection_stage(c) : rc;
 }
 
 int records_delete(struct collection *c, struct slice key) {

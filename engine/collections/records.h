@@ -40,9 +40,12 @@ int records_make_room(struct collection *, size_t bytes);
 /* Removes the first record from *rest, a part of a small collection's inline_records. Returns false at the end. */
 bool records_next_inline(struct slice *rest, struct slice *key, struct slice *value);
 
-/* For collection.c. Adds the changed records of a large collection that has its id to the keyspace's batch. */
-int records_write(struct collection *);
+/* For collection.c. Adds the changed records of a large collection that has its id to the batch. */
+int records_write(struct collection *, dw_batch *out);
 void records_free(struct collection *);
+
+/* Commits the changed records ahead of the key, or else clears `may_stage` (collection.c). */
+int collection_stage(struct collection *);
 
 /* Copies a stored value of any type into *value. Returns DW_NOT_FOUND if the key is missing or has expired. */
 int keyspace_get(const struct keyspace *, uint8_t ns, struct slice key, struct value_head *, struct buf *value);

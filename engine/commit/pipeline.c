@@ -18,6 +18,7 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/commit/submit/drain.h"
+#include "engine/conditional/long_write_engine.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "engine/log_readers/log_readers.h"
@@ -62,6 +63,7 @@ void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct reque
   else
     request_keep_error(r);
   if (rc && r->lsn > e->applied.lsn) role_note_in_doubt(e, r->lsn);
+  if (r->long_write) long_write_let_go(e, r);
   if (r->fn) { /* drain.c counts it when it has been called back */
     if (!e->writers.answers.head) background_apply(e);
     request_list_push(&e->writers.answers, r);
@@ -100,6 +102,8 @@ void pipeline_fail_all(dw_engine *e, int rc, const char *why, struct request_lis
   struct request_list *lists[] = {&e->writers.pending, &e->writers.lingering, &e->writers.lock_waits.list,
                                   &e->writers.queue};
   struct write_request *r;
+  struct request_list on_workers;
+  request_list_init(&on_workers);
   e->writers.waiting = NULL;
   for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
     while ((r = request_list_pop(lists[i]))) {
@@ -110,9 +114,13 @@ void pipeline_fail_all(dw_engine *e, int rc, const char *why, struct request_lis
                 why);
       else
         dw_fail(rc, "nothing was written: %s", why);
-      pipeline_finish(e, r, rc, done);
+      if (r->long_write && long_write_fail_later(r, rc))
+        request_list_push(&on_workers, r);
+      else
+        pipeline_finish(e, r, rc, done);
     }
   }
+  request_list_take(&e->writers.lock_waits.list, &on_workers);
 }
 
 void engine_stop(dw_engine *e, int rc, struct request_list *done) {

@@ -49,9 +49,12 @@ struct write_request {
   bool made;              /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
   bool decided;           /* nothing is logged, and `verdict` is the result */
   bool behind_lock;       /* it waits only because an earlier write does (conditional/lock_waits.h) */
+  bool is_long;           /* it has exceeded the leader's budget (conditional/long_write.h) */
   int verdict;
   size_t made_at;
-  dw_token lock_holder; /* of the lock for which it has last waited, or all zero */
+  dw_token lock_holder;          /* of the lock for which it has last waited, or all zero */
+  struct long_write *long_write; /* its current attempt on a worker, or NULL */
+  uint64_t wanted_hash;          /* of the key for which its last attempt has given way, or 0 */
 
   int rc;
   enum error_reason reason;

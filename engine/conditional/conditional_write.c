@@ -10,6 +10,10 @@
 
 /* ---- deciding one write ---------------------------------------------------------------------------- */
 
+static bool any_locks(const struct conditional_writes *x) {
+  return x->locks.in_use || long_writes_exist(&x->long_writes);
+}
+
 /* Returns true if `bytes` more would not fit in the group's block (log_step.c). A decide function can make a write
  * larger than it was in the queue. */
 static bool group_full(const struct request_list *kept, size_t bytes) {
@@ -75,7 +79,7 @@ static int check_locks(dw_engine *e, struct write_view *v) {
   struct slice own;
   int rc = own_operations(v, &own);
   if (rc == DW_OK) rc = write_view_await_operations(v, own);
-  if (rc || !out->ops) return rc;
+  if (rc || !out->ops || v->budget.state == BUDGET_ADOPTED) return rc;
   return write_view_await_operations(v,
                                      (struct slice){out->body.data + out->ext_bytes, out->body.len - out->ext_bytes});
 }
@@ -108,7 +112,7 @@ static int decide(dw_engine *e, struct write_view *v, struct write_request *r, b
   if (rc == DW_OK && x->locks.in_use) rc = x->locks.owner->load(v);
   if (rc == DW_OK && r->decide) rc = r->decide(r->plan, v, &x->out);
   if (v->locking.takes) return rc || v->waits_for ? rc : decide_locking(e, v, r);
-  if (x->locks.in_use && rc == DW_OK && !v->waits_for && !v->repeats && !v->locking.releases) rc = check_locks(e, v);
+  if (any_locks(x) && rc == DW_OK && !v->waits_for && !v->repeats && !v->locking.releases) rc = check_locks(e, v);
   if (x->trigger.in_use && !x->trigger.internal && rc == DW_OK && !v->waits_for && !v->repeats)
     rc = write_trigger_run(e, v, r);
   if (v->waits_for || rc) return rc;
@@ -132,8 +136,8 @@ static bool may_have_locks(const dw_engine *e) {
 }
 
 bool conditional_writes_active(const dw_engine *e, const struct request_list *group) {
-  return e->conditional_writes->on || group->deciding || e->conditional_writes->trigger.in_use || may_have_locks(e) ||
-         may_have_trigger(e, e->applied.lsn) ||
+  return e->conditional_writes->on || group->deciding || long_writes_exist(&e->conditional_writes->long_writes) ||
+         e->conditional_writes->trigger.in_use || may_have_locks(e) || may_have_trigger(e, e->applied.lsn) ||
          atomic_load_explicit(&e->conditional_writes->asked, memory_order_relaxed);
 }
 
@@ -164,7 +168,7 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
 /* Returns true if only the trigger uses `logged`. A write that it ignores then needs no deciding or tracking. */
 static inline bool only_trigger(const dw_engine *e, const struct conditional_group *t) {
   const struct conditional_writes *x = e->conditional_writes;
-  return x->trigger.in_use && x->trigger.loaded && !x->locks.in_use && !t->locked.head && x->on && !t->later.head &&
+  return x->trigger.in_use && x->trigger.loaded && !any_locks(x) && !t->locked.head && x->on && !t->later.head &&
          t->now_ns >= x->all_keys_until_ns;
 }
 
@@ -199,7 +203,7 @@ static int settle_wait(const struct write_view *v, struct write_request *r, stru
   return error ? error : rc;
 }
 
-void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
+static void decide_group(dw_engine *e, struct conditional_group *t) {
   struct conditional_writes *x = e->conditional_writes;
   struct request_list kept;
   struct write_request *r;
@@ -229,7 +233,8 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       request_list_push(&kept, r);
       continue;
     }
-    struct write_view v = {.e = e, .turn = t, .kept = &kept, .last_kept = last_kept, .request = r, .lsn = lsn + 1};
+    struct write_view v = {
+        .e = e, .turn = t, .out = &x->out, .kept = &kept, .last_kept = last_kept, .request = r, .lsn = lsn + 1};
     bool ends = false;
     int rc = DW_OK;
     if (woken) {
@@ -244,7 +249,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       request_list_push(&t->locked, r);
       continue;
     }
-    if ((r->decide || x->trigger.in_use || x->locks.in_use || (known && may_have_trigger(e, t->applied.lsn))) &&
+    if ((r->decide || x->trigger.in_use || any_locks(x) || (known && may_have_trigger(e, t->applied.lsn))) &&
         rc == DW_OK && !v.next_group) {
       if (r->decide) x->used_ns = t->now_ns;
       rc = known ? dw_fail_prefix(dw_fail_again(known, &why), "nothing was done") : decide(e, &v, r, &ends);
@@ -267,6 +272,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
     } else {
       lsn++;
       if (x->on && !v.untracked) record(e, r, lsn, any_waiting && !v.wait);
+      if (r->long_write) long_write_release(e, r->long_write);
       if (v.locking.takes || v.locking.releases)
         x->locks.owner->note_logged(e, x->bodies.data + r->made_at + r->ext_bytes, r->body_bytes - r->ext_bytes);
       last_kept = r;
@@ -278,4 +284,11 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   for (r = kept.head; r; r = r->next)
     if (r->made) r->body = x->bodies.data + r->made_at;
   request_list_take(t->group, &kept);
+}
+
+void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
+  struct long_writes *l = &e->conditional_writes->long_writes;
+  if (long_writes_exist(l)) long_writes_begin_group(l);
+  decide_group(e, t);
+  if (l->leader_holds_mu) long_writes_end_group(l);
 }

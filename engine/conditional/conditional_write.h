@@ -27,8 +27,9 @@ struct write_view;
  * the write.
  *
  * The function may run on any thread, but calls never overlap and never follow the write's completion. It must be fast,
- * because all writers wait for it. It may be called more than once; the last call counts. It may use the engine only
- * through write_view_*, and must return their errors unchanged, because one of them means "call me again later". */
+ * because all writers wait for it; see long_write.h. It may be called more than once; the last call counts. It may use
+ * the engine only through write_view_*, and must return their errors unchanged, because one of them means "call me
+ * again later". */
 typedef int (*write_decide_fn)(void *arg, struct write_view *, dw_batch *out);
 
 /* ---- for decide functions -------------------------------------------------------------------------- */

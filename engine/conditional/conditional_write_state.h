@@ -10,6 +10,7 @@
 #include "engine/core/internal.h"
 #include "engine/conditional/conditional_write.h"
 #include "engine/conditional/conditional_write_internal.h"
+#include "engine/conditional/long_write_engine.h"
 #include "engine/conditional/recent_writes.h"
 #include "engine/conditional/wait_table.h"
 
@@ -34,12 +35,14 @@ struct conditional_writes {
   struct apply_listeners listeners;
   struct write_trigger trigger;
   struct key_locks locks;
+  struct long_writes long_writes;
 };
 
 struct write_view {
   dw_engine *e;
   struct conditional_group *turn;
   struct write_request *request;
+  dw_batch *out;
   struct write_request *last_kept;
   const struct request_list *kept;  /* the earlier requests of this group that will be logged */
   dw_lsn lsn;                       /* this write's LSN, if it is logged */
@@ -56,6 +59,8 @@ struct write_view {
   dw_lsn waits_for; /* if not 0, the write must wait until this LSN is applied */
   bool next_group;  /* the write does not fit, and moves to the next group */
   struct locking_write locking;
+  struct leader_budget budget;
+  struct long_write *worker; /* set if this is a worker's view, which has no request */
 
   struct key_wait *wait; /* set by write_view_wait */
 };

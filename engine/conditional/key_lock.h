@@ -14,6 +14,7 @@ struct key_lock {
   uint8_t flags, ns;
   struct slice key, end; /* a range excludes `end`; an empty bound is open */
 };
+typedef bool (*key_lock_match_fn)(const void *arg, const struct key_lock *);
 int key_lock_encode(const struct key_lock *, struct buf *out);
 bool key_lock_next(struct slice *locks, struct key_lock *); /* takes the first one; false at the end or if it is bad */
 struct key_lock key_lock_of_op(const struct wal_op *);

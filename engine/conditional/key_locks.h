@@ -2,7 +2,8 @@
  * writes to these keys wait (lock_waits.h).
  *
  * One module owns the locks: it stores them in the log, and keeps the table equal to the log. The log leader checks
- * each write against the table. Unless a comment says otherwise, the fields and functions require the log role. */
+ * each write against the table, and against the locks of long writes (long_write.h). Unless a comment says otherwise,
+ * the fields and functions require the log role. */
 #ifndef DW_ENGINE_CONDITIONAL_KEY_LOCKS_H
 #define DW_ENGINE_CONDITIONAL_KEY_LOCKS_H
 
@@ -36,6 +37,7 @@ struct key_locks {
   bool loaded;                    /* `table` matches the log */
   bool released;                  /* a lock may have been released since the waiting writes were last looked at */
   uint64_t epoch;                 /* in which `table` was last loaded */
+  uint64_t invalidations;         /* calls of key_locks_invalidate */
   struct lock_table table;
   dw_token awaited; /* the holder of the lock that the current write waits for */
 };
@@ -43,6 +45,8 @@ struct key_locks *engine_key_locks(const dw_engine *);
 
 /* Makes the next write load the table. Call it when the log may differ from what was decided. */
 void key_locks_invalidate(dw_engine *);
+
+REQUIRES_MU bool key_locks_are_held(const dw_engine *, const dw_token *holder);
 
 /* What the view of one write notes. It is small, because every tracked write has a view. */
 struct locking_write {
@@ -61,12 +65,12 @@ bool write_view_is_locked(struct write_view *, uint8_t ns, const void *key, size
 
 /* These make the write wait for a lock. They then return an error, which the decide function must return. */
 
-int write_view_await_holder(struct write_view *, const dw_token *holder); /* unless it is NULL */
+int write_view_await_holder(struct write_view *, const dw_token *holder);      /* unless it is NULL */
+int write_view_await_long_write(struct write_view *, const struct key_lock *); /* if one holds that lock */
 /* If one of these operations changes a locked key. */
 int write_view_await_operations(struct write_view *, struct slice operations);
 /* If `matches` returns true for any lock. */
-int write_view_await_matching(struct write_view *, bool (*matches)(const void *arg, const struct key_lock *),
-                              const void *arg);
+int write_view_await_matching(struct write_view *, key_lock_match_fn matches, const void *arg);
 /* If the key, or with `prefix` a key that begins with it, is locked in any database. */
 int write_view_await_key(struct write_view *, const void *key, size_t klen, bool prefix);
 

@@ -106,17 +106,20 @@ bool key_lock_meets_prefix(const struct key_lock *l, struct slice prefix) {
   return ends_after(l, prefix) && key_cmp(l->key.data, least(l->key.n, prefix.n), prefix.data, prefix.n) <= 0;
 }
 
+bool key_locks_overlap(const void *other_lock, const struct key_lock *a) {
+  const struct key_lock *b = other_lock;
+  return a->ns == b->ns && ends_after(a, b->key) && ends_after(b, a->key);
+}
+
 static bool conflicts(const void *wanted, const struct key_lock *a) {
-  const struct key_lock *b = wanted;
-  return a->ns == b->ns && (a->flags | b->flags) & LOCK_WRITTEN && ends_after(a, b->key) && ends_after(b, a->key);
+  return (a->flags | ((const struct key_lock *)wanted)->flags) & LOCK_WRITTEN && key_locks_overlap(wanted, a);
 }
 
 static const dw_token *higher(const dw_token *a, const dw_token *b) {
   return a && memcmp(a, b, sizeof *a) > 0 ? a : b;
 }
 
-const dw_token *lock_table_search(const struct lock_table *t, bool (*matches)(const void *arg, const struct key_lock *),
-                                  const void *arg) {
+const dw_token *lock_table_search(const struct lock_table *t, key_lock_match_fn matches, const void *arg) {
   const dw_token *id = NULL;
   for (const struct lock_holder *holder = LIST_FIRST(&t->holders); holder; holder = LIST_NEXT(holder, link))
     for (size_t i = 1; i < holder->count; i++)

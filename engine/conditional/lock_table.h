@@ -27,9 +27,9 @@ struct lock_usage lock_table_usage_of(const struct lock_table *, uint32_t user);
 
 /* These two return the highest id among the holders of matching locks, or NULL. It is valid until the table changes. */
 const dw_token *lock_table_conflict(const struct lock_table *, const struct key_lock *wanted);
-const dw_token *lock_table_search(const struct lock_table *, bool (*matches)(const void *arg, const struct key_lock *),
-                                  const void *arg);
+const dw_token *lock_table_search(const struct lock_table *, key_lock_match_fn matches, const void *arg);
 
+bool key_locks_overlap(const void *other_lock, const struct key_lock *);
 /* Returns true if the lock covers a key that begins with the prefix. */
 bool key_lock_meets_prefix(const struct key_lock *, struct slice prefix);
 

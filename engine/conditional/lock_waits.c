@@ -4,6 +4,7 @@
 #include "engine/admission/admission_run.h"
 #include "engine/commit/pipeline.h"
 #include "engine/conditional/key_locks.h"
+#include "engine/conditional/long_write_engine.h"
 #include "engine/core/internal.h"
 
 #define MAX_WORKERS 8u /* half of a Redis server's worker threads */
@@ -19,8 +20,12 @@ static struct usage with(struct usage u, const struct write_request *r) {
                         u.workers + (r->stream && !r->fn)};
 }
 
-/* A Redis server admits no more writes once its clients have half of the queue's bytes in flight. */
-static bool is_too_much(const dw_engine *e, struct usage u) {
+/* A Redis server admits no more writes once its clients have half of the queue's bytes in flight. A long write ends by
+ * itself, so as many may wait for it as could wait in the queue. */
+static bool is_too_much(const dw_engine *e, struct usage u, const struct write_request *r) {
+  const enum long_wait kind = long_wait_of(&r->lock_holder);
+  if (kind == LONG_WAIT_FOR_OWN_WORKER && !r->behind_lock) return false;
+  if (kind) return u.count > e->memory.queue_count || u.bytes >= e->memory.queue || (!r->fn && u.workers > MAX_WORKERS);
   return u.count > e->memory.queue_count / 16 || u.bytes >= e->memory.queue / (u.count == 1 ? 2 : 4) ||
          u.workers > MAX_WORKERS;
 }
@@ -55,6 +60,15 @@ bool lock_waits_has_waited(const struct write_request *r) {
 }
 
 int lock_waits_fail(const dw_engine *e, const struct write_request *r) {
+  const enum long_wait kind = long_wait_of(&r->lock_holder);
+  if (kind)
+    return dw_fail(
+        DW_TIMEOUT, "nothing was written: %s; try again",
+        kind == LONG_WAIT_FOR_SLOT
+            ? "this or an earlier write of this client is long, and all workers for long writes are busy"
+        : kind == LONG_WAIT_FOR_OWN_WORKER ? "too many writes are waiting, and this one is long or follows a long one"
+        : r->behind_lock ? "an earlier write of this client waits for a key that a long command or script is using"
+                         : "a long command or script is using one of the keys");
   return engine_key_locks(e)->owner->timed_out(&r->lock_holder, r->behind_lock);
 }
 
@@ -68,17 +82,25 @@ static void add(struct lock_waits *w, struct write_request *r) {
   request_list_push(&w->list, r);
 }
 
+/* A client's timeout does not run while its own long write does. */
+static bool renew_own_wait(struct write_request *r, uint64_t now_ns) {
+  if (long_wait_of(&r->lock_holder) != LONG_WAIT_FOR_OWN_WORKER) return false;
+  r->queued_ns = now_ns;
+  r->deadline_ns = request_deadline(r, now_ns);
+  return true;
+}
+
 /* No group may be in the middle of being decided, or a write in it could overtake a requeued one. */
-static void requeue(dw_engine *e, bool check_locks) {
+REQUIRES_MU static void requeue(dw_engine *e, bool check_locks) {
   struct lock_waits *w = &e->writers.lock_waits;
-  const struct key_locks *locks = engine_key_locks(e);
+  const uint64_t now_ns = engine_now_ns(e);
   struct request_list all, ready;
   request_list_take(&all, &w->list);
   request_list_init(&ready);
   memset(w->sources, 0, sizeof w->sources);
   for (struct write_request *r; (r = request_list_pop(&all));) {
-    if ((r->behind_lock && w->timed_out) ||
-        (check_locks && !(locks->loaded && lock_table_has(&locks->table, &r->lock_holder)))) {
+    if ((r->behind_lock && w->timed_out) || (check_locks && !key_locks_are_held(e, &r->lock_holder))) {
+      (void)renew_own_wait(r, now_ns);
       r->state = REQUEST_QUEUED;
       r->behind_lock = false;
       request_list_push(&ready, r);
@@ -91,12 +113,16 @@ static void requeue(dw_engine *e, bool check_locks) {
   request_list_take(&e->writers.queue, &ready);
 }
 
+void lock_waits_requeue(dw_engine *e) {
+  requeue(e, true);
+}
+
 void lock_waits_update(dw_engine *e, struct request_list *locked, struct request_list *done) {
   struct lock_waits *w = &e->writers.lock_waits;
   struct usage used = {0};
   for (const struct write_request *r = locked->head ? w->list.head : NULL; r; r = r->next) used = with(used, r);
   for (struct write_request *r; (r = request_list_pop(locked));) {
-    if (is_too_much(e, with(used, r))) {
+    if (is_too_much(e, with(used, r), r)) {
       refuse(e, r, done);
       w->timed_out = true;
       continue;
@@ -115,7 +141,7 @@ void lock_waits_expire(dw_engine *e, uint64_t now_ns, struct request_list *done)
   struct request_list all;
   request_list_take(&all, &w->list);
   for (struct write_request *r; (r = request_list_pop(&all));) {
-    if (r->queued_ns + r->timeout_ns > now_ns) {
+    if (r->queued_ns + r->timeout_ns > now_ns || renew_own_wait(r, now_ns)) {
       request_list_push(&w->list, r);
     } else {
       refuse(e, r, done);

@@ -19,6 +19,7 @@ REQUIRES_MU void lock_waits_mark(dw_engine *, struct request_list *group);
 bool lock_waits_follow(const dw_engine *, const struct request_list *waiting, struct write_request *);
 /* Takes the requests that have met a lock, and requeues those whose wait is over. Requires the log role. */
 REQUIRES_MU void lock_waits_update(dw_engine *, struct request_list *locked, struct request_list *done);
+REQUIRES_MU void lock_waits_requeue(dw_engine *); /* those whose wait is over; requires the log role */
 /* Answers the waiting writes whose deadline has passed. */
 REQUIRES_MU void lock_waits_expire(dw_engine *, uint64_t now_ns, struct request_list *done);
 bool lock_waits_has_waited(const struct write_request *);

@@ -79,6 +79,7 @@ static void conditional_writes_reset(dw_engine *e) {
 int conditional_writes_create(dw_engine *e) {
   e->conditional_writes = calloc(1, sizeof *e->conditional_writes);
   if (!e->conditional_writes) return dw_fail_nomem(sizeof *e->conditional_writes);
+  long_writes_init(e);
   wait_table_init(waiting_writes(e));
   wait_table_init(waiting_readers(e));
   pthread_mutex_init(&apply_listeners_of(e)->mu, NULL);
@@ -92,6 +93,7 @@ void conditional_writes_destroy(dw_engine *e) {
   wait_table_free(waiting_writes(e));
   wait_table_free(waiting_readers(e));
   pthread_mutex_destroy(&apply_listeners_of(e)->mu);
+  pthread_mutex_destroy(&e->conditional_writes->long_writes.mu);
   free(e->conditional_writes);
 }
 
@@ -115,7 +117,7 @@ void conditional_writes_track(dw_engine *e) {
 void conditional_writes_trim(dw_engine *e, uint64_t now_ns) {
   struct conditional_writes *x = e->conditional_writes;
   struct buf *each[] = {&x->bodies, &x->scratch, &x->out.body, &x->increments, &x->records};
-  if (e->writers.log_busy) return;
+  if (e->writers.log_busy || long_writes_exist(&x->long_writes)) return;
   if (wait_table_in_use(&x->writes) || x->trigger.in_use || x->locks.in_use) x->used_ns = now_ns;
   if (x->logged && now_ns - x->used_ns > TRACKING_IDLE_NS) conditional_writes_reset(e);
   for (size_t i = 0; i < sizeof each / sizeof each[0]; i++)

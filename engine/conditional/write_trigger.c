@@ -9,17 +9,36 @@ struct write_trigger *engine_write_trigger(const dw_engine *e) {
   return &e->conditional_writes->trigger;
 }
 
+static bool has_key(const dw_engine *e, const void *key, size_t klen) {
+  const struct write_trigger *t = engine_write_trigger(e);
+  return t->in_use && t->ops->has_key(e, key, klen);
+}
+
+static void begin_reading(const struct write_view *v) {
+  if (v->worker) pthread_mutex_lock(&v->e->conditional_writes->long_writes.mu);
+}
+
+static void end_reading(const struct write_view *v) {
+  if (v->worker) pthread_mutex_unlock(&v->e->conditional_writes->long_writes.mu);
+}
+
 bool write_view_has_trigger(struct write_view *v, const void *key, size_t klen) {
-  const struct write_trigger *t = engine_write_trigger(v->e);
-  return t->in_use && t->ops->has_key(v->e, key, klen);
+  begin_reading(v);
+  const bool has = has_key(v->e, key, klen);
+  end_reading(v);
+  return has;
 }
 
 int write_view_check_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
-  if (!write_view_has_trigger(v, key, klen)) return DW_OK;
-  return engine_write_trigger(v->e)->ops->check_increment(v, key, klen, is_fraction);
+  begin_reading(v);
+  const int rc =
+      has_key(v->e, key, klen) ? engine_write_trigger(v->e)->ops->check_increment(v, key, klen, is_fraction) : DW_OK;
+  end_reading(v);
+  return rc;
 }
 
 int write_view_note_increment(struct write_view *v, uint32_t op, int64_t delta) {
+  if (v->worker) return long_write_note_increment(v, op, delta);
   if (!v->e->conditional_writes->trigger.in_use) return DW_OK;
   return buf_append(&v->e->conditional_writes->increments, &(struct wal_added){op, delta}, sizeof(struct wal_added));
 }

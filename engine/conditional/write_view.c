@@ -61,7 +61,7 @@ static int see_change(const struct recent_writes *t, const struct recent_write *
 
 /* Looks up the key among the operations in `out`. This index keeps values of any size. */
 static int find_own_write(struct write_view *v, const uint8_t *key, size_t klen, const struct recent_write **c) {
-  const dw_batch *out = &v->e->conditional_writes->out;
+  const dw_batch *out = v->out;
   struct wal_op op;
   *c = NULL;
   if (out->body.len == out->ext_bytes) return DW_OK;
@@ -90,7 +90,30 @@ static bool find_in_group(const struct write_view *v, const struct recent_write 
   return found;
 }
 
+static inline int look_in_store(struct write_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
+  unsigned ticket;
+  struct store *store = store_enter(v->e, &ticket);
+  store_reads.prefetched = v->prefetched;
+  const int rc = store->ops->look(store, key, klen, see_stored, s);
+  store_reads.prefetched = NULL;
+  store_leave(v->e, ticket);
+  return rc;
+}
+
+/* The lock on a collection's key also covers its elements, and hints never change. */
+static int look_on_worker(struct write_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
+  const struct recent_write *c = NULL;
+  int rc = DW_OK;
+  if (ns_is_database(key[0]))
+    rc = long_write_lock(v, &(struct key_lock){.ns = key[0], .key = {key + 1, klen - 1}}, key);
+  else if (key[0] != NS_ELEMENTS && key[0] != NS_DEADLINES)
+    rc = dw_fail(DW_INVALID, "nothing was done: a long write cannot read the namespace %u", key[0]);
+  if (rc == DW_OK) rc = find_own_write(v, key, klen, &c);
+  return rc ? rc : c ? see_change(v->own_writes, c, s) : look_in_store(v, key, klen, s);
+}
+
 static int look(struct write_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
+  if (v->worker) return look_on_worker(v, key, klen, s);
   const struct recent_writes *logged = v->e->conditional_writes->logged;
   const struct recent_write *c;
   const bool untracked = v->e->conditional_writes->trigger.in_use && ns_is_database(key[0]) &&
@@ -107,13 +130,7 @@ static int look(struct write_view *v, const uint8_t *key, size_t klen, struct se
   if (c && find_in_group(v, c, key, &put)) return see_stored(s, (const char *)put.val, put.vlen);
   if (c && c->lsn > applied) return not_yet(v, c->lsn);
   if (recent_writes_floor(logged) > applied) return not_yet(v, recent_writes_floor(logged));
-  unsigned ticket;
-  struct store *store = store_enter(v->e, &ticket);
-  store_reads.prefetched = v->prefetched;
-  rc = store->ops->look(store, key, klen, see_stored, s);
-  store_reads.prefetched = NULL;
-  store_leave(v->e, ticket);
-  return rc;
+  return look_in_store(v, key, klen, s);
 }
 
 /* A write that takes locks also locks what it reads. */
@@ -126,8 +143,8 @@ static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, s
   struct read_key k;
   s->tag = write_view_tag(v);
   s->now_ms = write_view_now_ms(v);
-  int rc = read_key(&k, ns, key, klen);
-  if (rc) return rc;
+  int rc = write_view_step(v);
+  if (rc || (rc = read_key(&k, ns, key, klen))) return rc;
   rc = lock_read(v, 0, ns, key, klen);
   if (rc == DW_OK) rc = look(v, k.internal, klen + 1, s);
   if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
@@ -144,6 +161,19 @@ int write_view_get_any(struct write_view *v, uint8_t ns, const void *key, size_t
   return get(v, ns, key, klen, &(struct seeing){.see = see, .arg = arg, .any_type = true});
 }
 
+bool write_view_has_written(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
+  const struct recent_write *c = NULL;
+  struct read_key k;
+  if (read_key(&k, ns, key, klen)) return true;
+  const int rc = find_own_write(v, k.internal, klen + 1, &c);
+  read_key_free(&k);
+  return rc || c;
+}
+
+int write_view_store_snapshot(struct write_view *v, dw_snapshot **out) {
+  return snapshot_of_logged_keys(v->e, NULL, &(dw_batch){0}, NS_ELEMENTS, write_view_now_ms(v), NULL, out);
+}
+
 void write_view_use_prefetched(struct write_view *v, const struct prefetch_set *set) {
   v->prefetched = set;
 }
@@ -155,10 +185,12 @@ void write_view_read_from_group(struct write_view *v) {
 int write_view_key_snapshot(struct write_view *v, uint8_t ns, dw_snapshot **out) {
   const struct conditional_writes *x = v->e->conditional_writes;
   dw_lsn waits_for = 0;
-  int rc = ns_is_database(ns) ? use_all_keys(v) : DW_OK;
+  int rc = v->worker            ? long_write_lock(v, &(struct key_lock){.flags = LOCK_RANGE, .ns = ns}, &ns)
+           : ns_is_database(ns) ? use_all_keys(v)
+                                : DW_OK;
   if (rc == DW_OK) rc = lock_read(v, LOCK_RANGE, ns, "", 0);
   if (rc) return rc;
-  rc = snapshot_of_logged_keys(v->e, x->logged, &x->out, ns, write_view_now_ms(v), &waits_for, out);
+  rc = snapshot_of_logged_keys(v->e, v->worker ? NULL : x->logged, v->out, ns, write_view_now_ms(v), &waits_for, out);
   v->unsettled = true;
   return waits_for ? not_yet(v, waits_for) : rc;
 }
@@ -172,7 +204,7 @@ static int see_nothing(void *arg, const struct value_head *head, const char *val
 int write_view_find_hint(struct write_view *v, const uint8_t hint[2]) {
   const uint8_t key[] = {NS_DEADLINES, hint[0], hint[1]};
   const uint32_t bit = 1u << hint[0] % 32;
-  uint32_t *known = &v->e->conditional_writes->hinted[hint[1]];
+  uint32_t uncached = 0, *known = v->worker ? &uncached : &v->e->conditional_writes->hinted[hint[1]];
   if (*known & bit) return DW_OK;
   const int rc = look(v, key, sizeof key, &(struct seeing){.see = see_nothing});
   if (rc == DW_OK && !(v->own_writes && recent_writes_find(v->own_writes, key, sizeof key))) *known |= bit;
@@ -341,7 +373,8 @@ const struct live_options *write_view_options(const struct write_view *v) {
 /* The format upgrade may already be logged. It takes effect when it is applied. */
 int write_view_require_format_2(struct write_view *v) {
   static const uint8_t key[] = {NS_CLUSTER, 'f', 'o', 'r', 'm', 'a', 't'};
-  const struct recent_write *c = recent_writes_find(v->e->conditional_writes->logged, key, sizeof key);
+  const struct recent_write *c =
+      v->worker ? NULL : recent_writes_find(v->e->conditional_writes->logged, key, sizeof key);
   if (c) return not_yet(v, c->lsn);
   if (write_view_tag(v)) return not_yet(v, v->turn->written); /* the upgrade has just taken effect */
   return dw_fail(DW_UNSUPPORTED,

@@ -2,6 +2,7 @@
  * can continue the work. */
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
 #include "engine/collections/peek.h"
@@ -178,6 +179,11 @@ static int visit_owner(void *arg, struct slice id, struct slice owner) {
   if (rc || !r) return rc;
   rc = find_stored(c, owner.data[0], (struct slice){owner.data + 1, owner.n - 1}, &id);
   if (rc != DW_NOT_FOUND) return rc;
+  dw_lsn began;
+  if (!c->restoring && collection_may_be_unfinished(id, c->unfinished_bound, &began)) {
+    cleanup_postpone(c, began + 1, "a long command that began before the erasure");
+    return DW_OK;
+  }
   struct cleanup elements = {.e = c->e, .snapshot = c->snapshot, .ns = NS_ELEMENTS, .decide = cleanup_decide_delete};
   rc = cleanup_scan(&elements, id, visit_element);
   buf_free(&elements.queued);
@@ -294,6 +300,7 @@ static int disguise_hints(struct cleanup *c, uint8_t ns) {
 /* ---- the passes ------------------------------------------------------------------------------------ */
 
 static int run_pass(struct cleanup *c, int (*pass)(struct cleanup *)) {
+  c->unfinished_bound = long_writes_bound(c->e);
   int rc = dw_snapshot_create(c->e, &(dw_read_options){.consistency = DW_STRONG}, &c->snapshot);
   if (rc == DW_OK) rc = pass(c);
   dw_snapshot_destroy(c->snapshot);

@@ -370,6 +370,7 @@ static struct slice key_of(const struct wal_op *op) {
   struct slice key = {op->key + 1, op->klen - 1}, none = {0};
   struct merge_key merged;
   if (ns_is_database(op->key[0])) return key;
+  if (op->key[0] == NS_OWNERS && op->type == OP_PUT && op->vlen) return (struct slice){op->val + 1, op->vlen - 1};
   if (op->key[0] == NS_MERGE_STATE) return merge_key_parse(key, &merged) ? merged.key : none;
   return reservation_counter_key(op, &key.data, &key.n) ? key : none;
 }

@@ -98,6 +98,7 @@ struct cleanup {
   struct later_writes *later; /* set if `restoring` */
   uint64_t kept;              /* the number of keys that stay because of those */
   uint64_t now_ms;
+  dw_lsn unfinished_bound; /* from long_writes_bound, before the snapshot */
   /* If the pass has left something for later, the erasures that were recorded from waiting_lsn on must wait. */
   struct erasure_reason waiting;
   dw_lsn waiting_lsn;

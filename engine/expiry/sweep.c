@@ -53,6 +53,7 @@ static uint64_t take_value(struct sweep_record *r, uint64_t tag, const void *val
   const bool collection = sizes && head.type && collection_peek(&head, (const uint8_t *)val + skip, n - skip, &c);
   r->bytes = r->klen + (collection ? c.bytes : n - skip);
   r->renamed = collection && c.renamed;
+  r->staged = collection && c.staged;
   r->deadline_ms = head.deadline_ms;
   return r->klen + n - skip;
 }

@@ -46,6 +46,7 @@ struct sweep_record {
   size_t klen;
   uint64_t deadline_ms, bytes; /* bytes: the size of the key plus the value, or plus a collection's elements */
   bool renamed;                /* a collection got this key through its last change */
+  bool staged;                 /* as in struct collection_summary */
 };
 
 /* A position in the search for orphaned collections. */

@@ -53,7 +53,7 @@ void sweep_read(dw_engine *e, const uint8_t *key, size_t klen) {
 void sweep_evict_put(dw_engine *e, const struct sweep_record *r, uint64_t written) {
   struct sweep *s = e->sweep;
   if (!use(e, r)) return;
-  if (r->renamed && s->prefix_n) written = r->bytes;
+  if (r->staged || (r->renamed && s->prefix_n)) written = r->bytes;
   const uint64_t put = atomic_fetch_add(&s->put_bytes, written) + written;
   atomic_store_explicit(&s->tick, (unsigned)(1 + put / (1 + e->opt.max_bytes / TICKS)), memory_order_relaxed);
 }

@@ -1,10 +1,11 @@
 /* Deletes the records of large collections that no key refers to any more. See orphan_policy.h.
  *
- * An id is never reused, so a collection that is an orphan in a snapshot of committed data stays one. Its records can
- * therefore be deleted without a condition. The owner record is deleted last, so that the next primary finds whatever
- * this one leaves. */
+ * An id is never reused, so a collection that is an orphan in a snapshot of committed data stays one, unless a long
+ * write is still building it. Its records can therefore be deleted without a condition. The owner record is deleted
+ * last, so that the next primary finds whatever this one leaves. */
 #include "engine/collections/peek.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/internal.h"
 #include "engine/expiry/orphan_stats.h"
 #include "engine/expiry/sweep.h"
@@ -38,6 +39,7 @@ struct scan {
   struct orphans *o;
   struct store_snap *snap;
   uint64_t tag, budget;
+  dw_lsn unfinished_bound;
   struct slice id; /* of the current owner record */
 };
 
@@ -96,6 +98,7 @@ static int visit_owner(struct scan *s, const char *owner, size_t n) {
     return DW_OK;
   }
   o->step.checked += ORPHAN_CHECK_WORK;
+  if (collection_may_be_unfinished(s->id, s->unfinished_bound, &(dw_lsn){0})) return DW_OK;
   int rc = s->snap->ops->snap_look(s->snap, owner + skip, n - skip, see_key, s);
   if (rc != DW_NOT_FOUND) return rc;
   rc = delete_records(s);
@@ -125,7 +128,7 @@ static int scan_owners(struct scan *s) {
 int sweep_orphans_step(dw_engine *e, struct store *store) {
   struct orphans *o = &e->sweep->orphans;
   const uint64_t start_ns = engine_now_ns(e);
-  struct scan s = {.o = o, .tag = store_value_tag(store)};
+  struct scan s = {.o = o, .tag = store_value_tag(store), .unfinished_bound = long_writes_bound(e)};
   s.budget = orphan_begin_step(&o->plan, e->sweep->point.lsn, atomic_load(&o->put));
   engine_lock(e);
   o->step = (struct orphan_step){.disk_full = disk_space_needs_reserve(e)};

@@ -197,8 +197,8 @@ static int begin_collection(struct commit_changes *x, dw_change *out) {
   if (rc && rc != DW_NOT_FOUND) return rc;
   const bool shown = rc == DW_OK;
   x->stage = shown ? NEXT_COLLECTION : NEXT_CHANGE;
-  x->needs_elements = c->old_ns && !c->whole;
-  if (shown && x->may_lack_expired && !c->old_ns && !c->whole &&
+  x->needs_elements = c->replaces && !c->whole;
+  if (shown && x->may_lack_expired && !c->replaces && !c->whole &&
       (rc = renewals_check(&x->renewals, x->source->engine, &c->metadata, &x->needs_elements)))
     return rc;
   if (!c->old_ns || !filter_has_key(x->filter, c->old_ns, c->old_key)) return DW_NOT_FOUND;

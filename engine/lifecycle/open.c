@@ -24,6 +24,7 @@
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/commit_gate_run.h"
 #include "engine/commit/pipeline.h"
+#include "engine/conditional/long_write_engine.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "engine/core/diagnostics/logger.h"
@@ -613,6 +614,7 @@ int engine_close(dw_engine *e) {
   pthread_mutex_unlock(&e->mu);
   EACH_MODULE(m) if (e->background.manned && m->stop) m->stop(e);
   log_readers_close(e);
+  long_writes_stop(e);
   background_stop(e);
   daemon_hooks_await_reads(e, false);
   pthread_mutex_lock(&e->mu);

@@ -104,6 +104,8 @@ static int check_locks(struct write_view *v, struct slice locks) {
   if (locks.n > DW_MAX_PREPARED_BYTES) return too_large("bytes of locked keys", DW_MAX_PREPARED_BYTES);
   for (struct key_lock l; key_lock_next(&locks, &l);) {
     if (l.flags & LOCK_RANGE && ++ranges > DW_MAX_PREPARED_RANGES) return too_large("ranges", DW_MAX_PREPARED_RANGES);
+    const int rc = write_view_await_long_write(v, &l);
+    if (rc) return rc;
     const dw_token *holder = lock_table_conflict(t, &l);
     if (holder && memcmp(holder, &state_of(v)->id, sizeof *holder) > 0)
       return dw_fail(DW_CONFLICT,

@@ -186,7 +186,7 @@ int snapshot_of_logged_keys(dw_engine *e, const struct recent_writes *logged, co
   dw_batch keys = {0};
   if (!s) return dw_fail_nomem(sizeof *s);
   int rc = snap_point_take(e, NULL, &s->at);
-  if (rc == DW_OK) rc = logged_keys(e, logged, ns, s->at.point.lsn, &keys, waits_for);
+  if (rc == DW_OK && logged) rc = logged_keys(e, logged, ns, s->at.point.lsn, &keys, waits_for);
   if (rc == DW_OK) rc = own_keys(e, own, ns, &keys, &s->flushed);
   if (rc == DW_OK && keys.ops) rc = sorted_run(&keys, &s->run);
   s->at.now_ms = now_ms;

@@ -272,6 +272,7 @@ int daemon_collect(struct daemon *d, dw_engine *e, struct node_view *v) {
   latency_stats_read(e, &v->meters);
   ack_stats_read(e, &v->acks);
   v->orphans = orphan_stats_get(e);
+  v->long_writes = long_write_stats_get(e);
   return rc ? rc : dw_status_get(e, &v->status);
 }
 

@@ -45,6 +45,7 @@ def all_workloads(world):
         workloads.Journal(world, "tokens", tokens=True), workloads.Balance(world, "count"), workloads.Stock(world, "stock"),
         workloads.Wallet(world, "wallet"), workloads.Sessions(world, "sessions"), workloads.Conflicts(world, "conflicts"),
         workloads.Jobs(world, "jobs"), workloads.Catalogue(world, "catalogue"), workloads.People(world, "people"), Bank(world, "bank"),
+        workloads.LongJournal(world, "long", through_router=True), workloads.LargeCopies(world, "large"),
     ]
 
 

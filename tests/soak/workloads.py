@@ -99,6 +99,34 @@ class Journal(Workload):
             verify(WRITES, not rest, f"{key} in {region.name} has elements that no client wrote: {rest}")
 
 
+class LongJournal(Journal):
+    """Its scripts take long enough to run on a worker."""
+
+    SCRIPT = "for i = 1, 1000000 do end " + Journal.SCRIPT
+
+
+class LargeCopies(Workload):
+    """Now and then copies a hash that is logged in several commits. A receipt in the same transaction shows whether it did."""
+
+    SOURCE, FIELDS = "large:source", {f"field {n}": f"{n:04}" * 2500 for n in range(220)}
+
+    def begin(self, region):
+        region.write(("HSET", self.SOURCE, *(word for field in self.FIELDS.items() for word in field)))
+
+    def operate(self, worker, op, rng):
+        op.detail = rng.random() < 0.05
+        copy = ("COPY", self.SOURCE, f"large:copy#{op.round}", "REPLACE") if op.detail else ("HLEN", self.SOURCE)
+        return worker.connection(True).send(["MULTI"], copy, ("HSET", f"large:receipts#{op.round}", op.id, int(op.detail)), ["EXEC"])
+
+    def check(self, data):
+        for op in self.ops:
+            op.judge(op.id in elements(data[op.region], f"large:receipts#{op.round}"))
+        for region, round_ in {(op.region, op.round) for op in self.ops}:
+            copied = "1" in elements(data[region], f"large:receipts#{round_}").values()
+            copy = elements(data[region], f"large:copy#{round_}")
+            verify(WRITES, copy == (self.FIELDS if copied else {}), f"a copy in {region.name} has {len(copy)} fields; a receipt exists: {copied}")
+
+
 class Balance(Workload):
     """Both regions change one linked number. Each change writes a linked receipt in the same transaction.
 

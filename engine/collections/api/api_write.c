@@ -3,6 +3,7 @@
 #include "dabbawal_collections.h"
 #include "engine/collections/map.h"
 #include "engine/commit/batch.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
@@ -19,6 +20,7 @@ struct change {
   const dw_field *fields; /* for DID_HSET */
   const dw_bytes *names;  /* for the others */
   size_t n;
+  uint64_t count;            /* of the elements that were added or removed */
   struct plan_result result; /* added[0] is the count, which a token's record
                                 keeps for retries */
   struct prefetch_set *prefetched;
@@ -52,21 +54,30 @@ static int change_element(const struct change *x, struct collection *c, size_t i
   return map_put(c, name_at(x, i), value_at(x, i), count);
 }
 
-static int decide(void *arg, struct write_view *v, dw_batch *out) {
+static int change_all(void *arg, struct write_view *v, dw_batch *out) {
   struct change *x = arg;
   struct collection c;
-  uint64_t count = 0;
-  bool repeats = false, stored = false;
+  bool stored = false;
+  x->count = 0;
+  int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, NS_USER, x->key, type_of(x));
+  for (size_t i = 0; rc == DW_OK && i < x->n; i++) rc = change_element(x, &c, i, &x->count, &stored);
+  if (rc == DW_OK && (x->count || stored)) rc = collection_save(&c, x->operation);
+  collection_close(&c);
+  return rc;
+}
+
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
+  struct change *x = arg;
+  bool repeats = false;
   write_view_use_prefetched(v, x->prefetched);
   int rc = x->token ? token_check(v, x->token, &x->result, NULL, &repeats) : DW_OK;
   if (rc || repeats) return rc;
-  rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, NS_USER, x->key, type_of(x));
-  for (size_t i = 0; rc == DW_OK && i < x->n; i++) rc = change_element(x, &c, i, &count, &stored);
-  if (rc == DW_OK && (count || stored)) rc = collection_save(&c, x->operation);
-  collection_close(&c);
+  if (write_view_begin_short(v)) rc = change_all(x, v, out);
+  if (write_view_end_short(v)) rc = write_view_run_long(v, out, change_all, x);
   write_view_end_group_if_slow(v);
-  x->result = (struct plan_result){.failed = UINT32_MAX, .added_n = 1, .added = {(int64_t)count}};
-  return rc || !x->token ? rc : token_record_write(v, x->token, &x->result, NULL, out);
+  if (rc) return rc;
+  x->result = (struct plan_result){.failed = UINT32_MAX, .added_n = 1, .added = {(int64_t)x->count}};
+  return x->token ? token_record_write(v, x->token, &x->result, NULL, out) : DW_OK;
 }
 
 /* ---- in the caller's thread

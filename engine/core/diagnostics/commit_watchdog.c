@@ -7,7 +7,7 @@ static const struct {
   const char *name, *text;
 } activities[] = {
     [COMMIT_IDLE] = {"", "idle"},
-    [COMMIT_EVALUATING] = {"evaluating", "evaluating a write, such as a script or a condition that reads the store"},
+    [COMMIT_EVALUATING] = {"evaluating", "evaluating a write, such as a command or a condition that reads the store"},
     [COMMIT_APPENDING] = {"appending", "appending to the log"},
     [COMMIT_SYNCING] = {"syncing", "syncing the log"},
     [COMMIT_APPLYING] = {"applying", "applying commits to the store"},

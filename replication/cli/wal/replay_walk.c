@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "engine/apply/apply_v2.h"
+#include "engine/collections/encoding.h"
+#include "engine/commit/batch_v2.h"
 #include "engine/format/features.h"
 #include "engine/role/diverged.h"
 #include "engine/txn/counter.h"
@@ -24,10 +26,11 @@ struct walk {
   uint64_t wall_ms;      /* of the current block */
   struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
   struct buf scratch;
-  struct buf sums; /* the increments of one commit, in operation order */
-  size_t sum;      /* index of the next increment */
-  bool gave_back;  /* the last put of this commit was an increment */
-  bool linked;     /* this commit has merge records */
+  struct buf staged; /* the puts of elements that were logged ahead of their keys */
+  struct buf sums;   /* the increments of one commit, in operation order */
+  size_t sum;        /* index of the next increment */
+  bool gave_back;    /* the last put of this commit was an increment */
+  bool linked;       /* this commit has merge records */
   replay_step_fn fn;
   void *arg;
 };
@@ -91,11 +94,29 @@ static int walk_change(struct walk *w, const struct change *c) {
   return w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = old, .collection = c});
 }
 
+/* Makes the last commit of a large result show all of its elements, if the file has them. */
+static int join_staged(struct walk *w, struct change *c) {
+  const struct wal_op *op = &c->op;
+  struct changed_element e;
+  uint64_t count = 0;
+  if (c->kind == CHANGE_INTERNAL && op->type == OP_PUT && op->key[0] == NS_ELEMENTS)
+    return batch_add_record(&w->staged, &(struct batch_record){OP_PUT, NS_ELEMENTS, op->key + 1, op->klen - 1,
+                                                               .val = op->val, .vlen = op->vlen});
+  if (c->kind != CHANGE_COLLECTION || !c->replaces || c->whole || c->old_ns) return DW_OK;
+  const int rc = append_slice(&w->staged, c->records);
+  c->records = buf_slice(&w->staged);
+  c->whole = true;
+  for (struct element_cursor at = {0}; change_next_element(c, &at, &e);) count++;
+  c->whole = count == c->metadata.count;
+  return rc;
+}
+
 static int walk_body(struct walk *w, const struct store_body *b) {
   struct change_reader reader = changes_begin(w->tag, b->data, b->n);
   struct change c;
   int rc = DW_OK;
-  while (rc == DW_OK && (rc = changes_next(&reader, &c)) == DW_OK) rc = walk_change(w, &c);
+  while (rc == DW_OK && (rc = changes_next(&reader, &c)) == DW_OK)
+    if ((rc = join_staged(w, &c)) == DW_OK) rc = walk_change(w, &c);
   w->tag = reader.tag;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -210,6 +231,7 @@ int replay_walk(const char *path, struct replay_tokens *names, replay_step_fn fn
   v2_keys_free(&w.keys);
   buf_free(&w.scratch);
   buf_free(&w.sums);
+  buf_free(&w.staged);
   diverged_close(f);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }

@@ -151,6 +151,11 @@ static void store_metrics(struct exposition *x) {
       x, "block_cache_misses_total", m->block_misses,
       "Estimated number of blocks that key reads loaded from files because they were not in the block cache.");
   expose_gauge(x, "block_cache_bytes", m->block_cache_bytes, "Memory used by the block cache.");
+  expose_gauge(x, "long_writes_running", x->v->long_writes.running,
+               "Long commands and scripts that have a worker. Writes to their keys wait for them.");
+  expose_counter(x, "long_writes_total", x->v->long_writes.started, "Runs of long commands and scripts on a worker.");
+  expose_counter(x, "long_write_restarts_total", x->v->long_writes.restarted,
+                 "Of those runs, the ones that had to start again, usually because another write had locked a key.");
   expose_gauge(x, "cleanup_active", x->v->orphans.active,
                "1 while the primary is deleting the records of large collections whose keys are gone.");
   expose_counter(x, "cleanup_collections_total", x->v->orphans.collections,

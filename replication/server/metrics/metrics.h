@@ -5,6 +5,7 @@
 #include <stdbool.h>
 
 #include "dabbawal.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/diagnostics/latency_stats.h"
 #include "engine/expiry/orphan_stats.h"
 #include "replication/node/status/ack_latency_stats.h"
@@ -23,6 +24,7 @@ struct node_view {
   struct status_epochs epochs;
   struct latency_snapshot meters;
   struct ack_readings acks;
+  struct long_write_stats long_writes;
   struct orphan_stats orphans;
   bool has_resp;
   struct resp_metrics resp;

@@ -9,7 +9,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Etcd, dabbawal, tool
 from processes import await_, eventually
-from scenes import BUILD, has_lua, play, refusal, says
+from scenes import BUILD, play, refusal, says
 
 KEYS = [f"key:{i:04}" for i in range(1000)]
 
@@ -112,14 +112,16 @@ def stalled_commits_are_reported_with_their_cause(syncing, waiting, follower, ev
     start(syncing, "--ack-timeout", "10m")
     waiting.start("--mode", "sync", "--ack-timeout", "10m")
     follower.start("--primary", waiting.listen)
-    evaluating.start("--script-timeout", "1m", "--ack-timeout", "10m")
+    evaluating.start().redis.hset("hash", mapping={key: os.urandom(200) for key in KEYS})
+    start(evaluating.stop(), "--ack-timeout", "10m")
+    assert evaluating.call("HLEN", "hash") == len(KEYS)  # now only the elements are not in memory
+    fault(evaluating, "DW_HANG_READS").touch()
     await_("the follower", lambda: waiting.status()["takes_writes"])
     assert [node.status()["commit_stall"] for node in (syncing, waiting)] == ["", ""]
     fault(syncing, "DW_HANG").touch()
     follower.freeze()
     stalls = [(syncing, "SET a 1", "syncing", "syncing the log"), (waiting, "SET a 1", "followers", "waiting for followers")]
-    if has_lua():
-        stalls.append((evaluating, """EVAL "redis.call('SET', KEYS[1], 1) while true do end" 1 a""", "evaluating", "evaluating a write"))
+    stalls.append((evaluating, ("HDEL", "hash", KEYS[len(KEYS) // 2]), "evaluating", "evaluating a write"))
     writers = [node.connect().send(command) for node, command, _, _ in stalls]
     for node, _, activity, text in reversed(stalls):
         status = eventually(f"{activity} at {node.name}", node.status, lambda s: s["commit_stall"])

@@ -71,7 +71,7 @@ def sources_and_reloads(node):
 
     node.write("retain = 3h\nscript-timeout = 1s\nmemtable = 1MiB\n")
     node.hang_up("reloaded")
-    says(node.log(), "setting script-timeout=1s: changed by a reload; it was 500ms",
+    says(node.log(), "setting script-timeout=1s: changed by a reload; it was 20s",
         "memtable has changed in the configuration file, but needs a restart", "retain keeps the value that was set at run time")
     says(node.config("--changed"), "RESTART NEEDED to change to 1MiB")
     node.config("--reset", "retain")

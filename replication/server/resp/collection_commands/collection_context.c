@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "engine/collections/encoding.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/engine.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/lua/vm.h"
@@ -48,6 +49,7 @@ int key_replace(struct key_command *e, struct slice key, uint8_t type, struct co
   init(e, key, type, c);
   const int rc = key_exists(e, key.data, key.n);
   c->exists = rc == DW_OK;
+  c->may_stage = type != VALUE_BYTES;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
@@ -121,7 +123,7 @@ int key_reply_expect(struct key_command *e, uint64_t elements, uint64_t bytes, b
 }
 
 int key_count_work(struct key_command *e) {
-  const int rc = e->script ? check_script(e->script) : DW_OK;
+  const int rc = e->script ? check_script(e->script) : e->log ? write_view_step(e->log) : DW_OK;
   return rc || !e->point ? rc : engine_point_charge(e->point, 0);
 }
 

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/conditional/long_write.h"
 #include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
@@ -107,6 +108,10 @@ static int call(struct vm_task *t, const struct cmd *cmd, enum resp_proto proto,
   return rc;
 }
 
+static int step(const struct vm_task *t) {
+  return write_view_step(((const struct script_run *)t)->key_command->log);
+}
+
 /* ---- EVAL ------------------------------------------------------------------------------------------ */
 
 static int evaluate(struct key_command *e, const struct cmd *cmd, bool by_sha, bool read_only) {
@@ -123,11 +128,13 @@ static int evaluate(struct key_command *e, const struct cmd *cmd, bool by_sha, b
                                   .reply = e->reply,
                                   .began_ns = &j->scripts_began_ns,
                                   .call = call,
+                                  .step = e->log ? step : NULL,
                                   .permits = j->user ? permits : NULL},
                          .text = cmd->argv[1],
                          .n = cmd->argl[1],
                          .by_sha = by_sha,
                          .read_only = read_only,
+                         .pause = &j->script_pause,
                          .key_command = e};
   int rc = scripts_run(j->scripts, &r);
   j->was_refused |= by_sha && !r.task.compiled;
@@ -192,6 +199,8 @@ static void load_after(struct work *w) {
   free(k);
 }
 
+#define LOAD_IN_MULTI_MS 500u /* the other connections of the event loop wait meanwhile */
+
 static enum handled script_load(struct conn *c, const struct cmd *cmd) {
   /* one extra byte triggers the size error */
   const size_t n = cmd->argl[2] > SCRIPT_MAX_BYTES ? SCRIPT_MAX_BYTES + 1 : cmd->argl[2];
@@ -205,6 +214,7 @@ static enum handled script_load(struct conn *c, const struct cmd *cmd) {
   if (c->txn.open) { /* EXEC needs the reply immediately */
     conn_said(c);    /* handle a failed allocation of an earlier reply first */
     k->run.task.began_ns = &c->txn.loads_began_ns;
+    k->run.longest_ms = LOAD_IN_MULTI_MS;
     load_run(&k->w);
     load_after(&k->w);
   } else {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/format/features.h"
@@ -300,6 +301,13 @@ void key_command_end(struct key_command *e) {
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
 
+/* What a worker needs of the leader's context, and what it returns. */
+struct long_job {
+  enum resp_proto proto;
+  size_t room, bytes_needed;
+  struct buf reply;
+};
+
 key_command_fn key_command_of(const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   if (!spec->subs) return spec->key_command;
@@ -362,12 +370,21 @@ void job_attach(struct job *j, struct conn *c) {
   }
 }
 
+void job_forget_long_run(struct job *j) {
+  if (!j->long_job) return;
+  buf_free(&j->long_job->reply);
+  free(j->long_job);
+  j->long_job = NULL;
+}
+
 void job_free(struct job *j) {
   if (!j) return;
+  if (j->script_pause.active) scripts_end_pause(j->scripts, &j->script_pause);
   if (j->scripts_held) scripts_reserve_reply(j->scripts, &j->scripts_held, 0);
   for (uint32_t k = 0; j->said && k < j->count; k++) buf_free(&j->said[k]);
   free(j->said);
   free(j->two_phase);
+  job_forget_long_run(j);
   buf_free(&j->bytes);
   buf_free(&j->watched);
   buf_free(&j->news);
@@ -393,7 +410,7 @@ int job_watched(struct job *j, struct write_view *v) {
   return rc;
 }
 
-int job_run(struct job *j, struct key_command *e) {
+static int run_commands(struct job *j, struct key_command *e) {
   struct counter_deltas sums = {.n = 0};
   e->reply->len = 0;
   e->bytes_needed = 0;
@@ -403,8 +420,7 @@ int job_run(struct job *j, struct key_command *e) {
   j->was_refused = false;
   e->db = j->db;
   e->sums = e->log ? &sums : NULL;
-  int rc = e->log ? job_watched(j, e->log) : DW_OK;
-  if (rc == DW_OK && j->array) rc = resp_array(e->reply, j->count);
+  int rc = j->array ? resp_array(e->reply, j->count) : DW_OK;
   for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
     const key_command_fn key_command = key_command_of(&cmd);
@@ -423,4 +439,40 @@ int job_run(struct job *j, struct key_command *e) {
     rc = batch_extend(e->out, EXT_STRING_COMMAND, &j->string_command, 1);
   e->sums = NULL;
   return rc;
+}
+
+int job_run(struct job *j, struct key_command *e) {
+  const int rc = e->log ? job_watched(j, e->log) : DW_OK;
+  return rc ? rc : run_commands(j, e);
+}
+
+static int run_on_worker(void *job, struct write_view *v, dw_batch *out) {
+  struct long_job *l = ((struct job *)job)->long_job;
+  struct key_command e = {.proto = l->proto, .reply = &l->reply, .log = v, .out = out, .room = l->room};
+  const int rc = run_commands(job, &e);
+  l->bytes_needed = e.bytes_needed;
+  key_command_end(&e);
+  return resp_lost() && rc == DW_OK ? dw_fail_nomem(l->reply.len) : rc;
+}
+
+/* The reply is copied, because the caller may convert it and then be called again. */
+static int run_long(struct job *j, struct key_command *e) {
+  if (!j->long_job) {
+    if (!(j->long_job = malloc(sizeof *j->long_job))) return dw_fail_nomem(sizeof *j->long_job);
+    *j->long_job = (struct long_job){.proto = e->proto, .room = e->room};
+  }
+  buf_free(e->reply);
+  e->bytes_needed = 0;
+  const int rc = write_view_run_long(e->log, e->out, run_on_worker, j);
+  if (rc) return rc;
+  e->bytes_needed = j->long_job->bytes_needed;
+  return resp_raw(e->reply, j->long_job->reply.data, j->long_job->reply.len);
+}
+
+int job_run_movable(struct job *j, struct key_command *e) {
+  if (e->waiter) return job_run(j, e); /* only the leader can make it wait for keys */
+  int rc = job_watched(j, e->log);
+  if (rc) return rc;
+  if (write_view_begin_short(e->log)) rc = run_commands(j, e);
+  return write_view_end_short(e->log) ? run_long(j, e) : rc;
 }

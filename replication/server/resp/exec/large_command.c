@@ -106,7 +106,7 @@ static int verify(void *arg, struct write_view *v, dw_batch *out) {
 static int in_order(void *arg, struct write_view *v, dw_batch *out) {
   struct large_command *k = arg;
   struct key_command e = {.proto = k->proto, .reply = &k->reply, .log = v, .out = out, .room = k->room};
-  int rc = job_run(k->job, &e);
+  int rc = job_run_movable(k->job, &e);
   k->bytes_needed = e.bytes_needed;
   key_command_end(&e);
   if (k->bytes_needed > k->room) dw_batch_clear(out); /* commit nothing; it will run again with more reply memory */
@@ -187,6 +187,7 @@ static enum handled begin(struct conn *c, struct large_command *k, size_t room) 
   c->current.large_command = NULL;
   c->input.pinned = !k->job->array; /* a transaction's arguments are not in the input buffer */
   k->room = room;
+  job_forget_long_run(k->job);
   buf_free(&k->reply);
   work_start(c, &k->w);
   return HANDLE_LATER;

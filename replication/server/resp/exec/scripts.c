@@ -20,6 +20,7 @@ struct scripts {
   struct vm *idle[IDLE_MAX];
   unsigned idle_count;
   LIST_HEAD(, script_run) running;
+  uint64_t paused, kills;
   size_t answers, held; /* the bytes reserved with scripts_reserve_reply, and what the budget counts for them */
 };
 
@@ -74,11 +75,19 @@ int scripts_show(struct scripts *s, const uint8_t *sha, size_t n, struct buf *re
 
 bool scripts_kill(struct scripts *s) {
   pthread_mutex_lock(&s->mu);
-  const bool any = !LIST_EMPTY(&s->running);
+  const bool any = !LIST_EMPTY(&s->running) || s->paused;
+  s->kills++;
   for (struct script_run *r = LIST_FIRST(&s->running); r; r = LIST_NEXT(r, running))
     atomic_store(&r->task.killed, true);
   pthread_mutex_unlock(&s->mu);
   return any;
+}
+
+void scripts_end_pause(struct scripts *s, struct script_pause *pause) {
+  pthread_mutex_lock(&s->mu);
+  s->paused -= pause->active;
+  pause->active = false;
+  pthread_mutex_unlock(&s->mu);
 }
 
 int scripts_reserve_reply(struct scripts *s, size_t *held, size_t bytes) {
@@ -165,6 +174,7 @@ static int run_in(struct vm **vm, struct script_run *r, const struct script *kno
   t->body = known ? known->text : r->text;
   t->body_n = known ? known->n : r->n;
   t->timeout_ms = server->opt.script_timeout_ms;
+  if (r->longest_ms && r->longest_ms < t->timeout_ms) t->timeout_ms = r->longest_ms;
   t->memory = server->opt.script_memory;
   t->log = log_line;
   return take_shebang(r) ? vm_run(vm, t) : DW_OK;
@@ -176,12 +186,18 @@ int scripts_run(struct scripts *s, struct script_run *r) {
   struct script *known = r->by_sha ? find(s, r->text, r->n) : NULL;
   struct vm *vm = s->idle_count ? s->idle[--s->idle_count] : NULL;
   LIST_INSERT_HEAD(&s->running, r, running);
+  struct script_pause unpaused = {0}, *pause = r->pause ? r->pause : &unpaused;
+  if (!pause->active) pause->kills = s->kills;
+  if (pause->kills != s->kills) atomic_store(&r->task.killed, true);
+  s->paused -= pause->active;
   pthread_mutex_unlock(&s->mu);
 
   int rc = run_in(&vm, r, known);
 
   pthread_mutex_lock(&s->mu);
   LIST_REMOVE(r, running);
+  pause->active = r->pause && rc == DW_WOULD_BLOCK;
+  s->paused += pause->active;
   script_unref(known);
   if (rc == DW_OK && !r->by_sha && r->task.compiled)
     rc = script_cache_add(&s->cache, r->task.sha, r->text, r->n, r->task.compiles_only);

@@ -13,12 +13,21 @@ struct scripts;
 int scripts_create(struct resp_server *, struct scripts **);
 void scripts_free(struct scripts *); /* no script may be running; accepts NULL */
 
+/* A script that was stopped only to run again still counts as running, so that scripts_kill reaches it. */
+struct script_pause {
+  bool active;
+  uint64_t kills; /* the calls of scripts_kill before its first run */
+};
+void scripts_end_pause(struct scripts *, struct script_pause *); /* if it will not run again after all */
+
 struct script_run {
   struct vm_task task; /* the caller sets keys, args, proto, reply, began_ns, call and compiles_only */
   const uint8_t *text; /* the script, or its SHA-1 */
   size_t n;
   bool by_sha;
   bool read_only;                  /* also set if the script's shebang line has the no-writes flag */
+  uint32_t longest_ms;             /* if not 0, it lowers the time limit */
+  struct script_pause *pause;      /* may be NULL; starts zeroed */
   struct key_command *key_command; /* the context that task.call runs commands in */
 
   /* Private to scripts.c */

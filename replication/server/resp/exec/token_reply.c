@@ -181,7 +181,7 @@ static int first_try(const struct write_token *t, struct job *j, struct key_comm
   const enum resp_proto proto = e->proto;
   struct plan_result result;
   if (!has_collection_command(j)) e->proto = RESP3;
-  int rc = job_run(j, e);
+  int rc = job_run_movable(j, e);
   if (rc) return rc;
   const bool had_effect = dw_batch_count(e->out) || j->news.len;
   const bool waits = e->waiter && waiter_found_nothing(e->waiter);

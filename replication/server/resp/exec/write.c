@@ -210,7 +210,7 @@ static int decide(void *arg, struct write_view *view, dw_batch *out) {
   if (p->loaded) write_view_use_prefetched(view, loaded_keys_set(p->loaded));
   int rc = p->token.source     ? token_run_job(&p->token, p->job, &e)
            : p->job->two_phase ? two_phase_run_prepare(p->job, &e)
-                               : job_run(p->job, &e);
+                               : job_run_movable(p->job, &e);
   key_command_end(&e);
   p->logged_bytes = out->body.len;
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(p->reply.len) : rc;

@@ -86,7 +86,7 @@ void limits_begin(struct vm *vm) {
 int vm_check_interrupt(const struct vm_task *t) {
   if (atomic_load_explicit(&t->killed, memory_order_relaxed))
     return dw_fail(DW_INVALID, "Script killed by user with SCRIPT KILL... nothing was done");
-  if (coarse_ns() <= *t->began_ns + t->timeout_ms * 1000000ull) return DW_OK;
+  if (coarse_ns() <= *t->began_ns + t->timeout_ms * 1000000ull) return t->step ? t->step(t) : DW_OK;
   return dw_fail(DW_INVALID, "nothing was done: the script ran for more than %u ms (--script-timeout)", t->timeout_ms);
 }
 

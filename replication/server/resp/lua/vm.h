@@ -37,6 +37,7 @@ struct vm_task {
   /* Runs a command and appends one reply of at most about `room` bytes. Any result other than DW_OK stops the
    * script, and pcall cannot catch it. */
   int (*call)(struct vm_task *, const struct cmd *, enum resp_proto, size_t room, struct buf *reply);
+  int (*step)(const struct vm_task *); /* is called very often, and stops the script with an error; may be NULL */
   bool (*permits)(struct vm_task *, const struct cmd *); /* ACL check; NULL allows everything */
   void (*log)(struct vm_task *, dw_log_level, const char *line);
 

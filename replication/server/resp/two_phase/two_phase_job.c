@@ -114,7 +114,7 @@ int two_phase_run_prepare(struct job *j, struct key_command *e) {
   if (rc) return dw_fail_prefix(rc, "nothing was prepared");
   rc = check_connection(write_view_engine(e->log), j->two_phase);
   if (rc == DW_OK) rc = write_view_prepare(e->log, &j->two_phase->step.id, o);
-  if (rc == DW_OK) rc = job_run(j, e);
+  if (rc == DW_OK) rc = job_run_movable(j, e);
   if (rc == DW_OK && user_is(j->user) && !prepare_reads_only(e->log, may_lock, user_is(j->user)))
     return dw_fail(DW_INVALID,
                    "nothing was prepared: the transaction would lock keys outside this user's key patterns. "

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/conditional/long_write.h"
 #include "engine/core/engine.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/access/auth.h"
@@ -117,15 +118,19 @@ enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
 /* ---- in a transaction or script ---- */
 
 #define JOB_KEYS_MAX 1000000 /* other writers may be waiting for the job */
+#define LEADER_KEYS_MAX 4096 /* a job that examines more moves to a worker */
 
 static int walk_and_reply(struct key_command *e, struct reading *r) {
-  long long keys_left = JOB_KEYS_MAX - e->keys_walked;
+  const bool is_short = e->log && write_view_may_move(e->log);
+  const long long most = is_short ? LEADER_KEYS_MAX : JOB_KEYS_MAX;
+  long long keys_left = most - e->keys_walked;
   struct buf reply = {0};
   bool fits = false;
   r->keys_left = &keys_left;
   r->out = &reply;
   int rc = walk_run(r, &e->job->server->cursors, e->job->routed);
-  e->keys_walked = JOB_KEYS_MAX - keys_left;
+  e->keys_walked = most - keys_left;
+  if (rc == DW_OK && keys_left < 0 && is_short) rc = write_view_expect_long(e->log);
   if (rc == DW_OK && keys_left < 0)
     rc = dw_fail(DW_INVALID,
                  "nothing was done: KEYS, SCAN, DBSIZE and RANDOMKEY can examine at most %d keys in one transaction or "

@@ -1,0 +1,342 @@
+/* See long_write.h. A request waits among the locked ones while its worker runs. The worker then returns it to the
+ * queue, and stays until the request is answered, so that the leader has nothing to free. */
+#include <stdlib.h>
+
+#include "engine/commit/pipeline.h"
+#include "engine/conditional/long_write_internal.h"
+#include "engine/core/background.h"
+#include "wal/base/minmax.h"
+
+#define STEPS_PER_CHECK 16u
+#define BUDGET_NS 2000000u
+#define BUDGET_WITHOUT_SLOT_NS                                                                                         \
+  20000000u                              /* so that a write that is just over budget need not wait for very long ones  \
+                                          */
+#define FIRST_WORKER_NUMBER (1ull << 32) /* no commit has that many operations */
+
+#define EACH_WRITE(w, l)                                                                                               \
+  for (const struct long_slot *slot_ = (l)->slots; slot_ < (l)->slots + LONG_WRITES_MAX; slot_++)                      \
+    for (struct long_write * (w) = slot_->write; (w); (w) = NULL)
+
+static struct long_writes *long_writes_of(const dw_engine *e) {
+  return &e->conditional_writes->long_writes;
+}
+
+/* ---- the leader's budget --------------------------------------------------------------------------- */
+
+bool write_view_begin_short(struct write_view *v) {
+  v->budget.state = v->request->is_long ? BUDGET_SPENT : v->e->threads ? BUDGET_RUNNING : BUDGET_NONE;
+  return !v->request->is_long;
+}
+
+bool write_view_end_short(struct write_view *v) {
+  const bool spent = v->budget.state == BUDGET_SPENT;
+  v->budget.state = BUDGET_NONE;
+  return spent;
+}
+
+void write_view_stay_in_leader(struct write_view *v) {
+  v->budget.state = BUDGET_NONE;
+}
+
+bool write_view_may_move(const struct write_view *v) {
+  return v->budget.state == BUDGET_RUNNING || v->budget.state == BUDGET_SPENT;
+}
+
+int write_view_expect_long(struct write_view *v) {
+  if (!write_view_may_move(v)) return DW_OK;
+  v->budget.state = BUDGET_SPENT;
+  return dw_fail(DW_WOULD_BLOCK, "this write must move to a worker");
+}
+
+/* The longest interval does not count, because the thread may have been preempted in it. */
+static bool is_over_budget(struct write_view *v) {
+  struct leader_budget *b = &v->budget;
+  const uint64_t now = engine_now_ns(v->e), interval = b->checked_ns ? now - b->checked_ns : 0;
+  b->checked_ns = now;
+  b->spent_ns += interval;
+  b->longest_ns = greatest(b->longest_ns, interval);
+  return b->spent_ns - b->longest_ns >
+         (long_writes_of(v->e)->running < LONG_WRITES_MAX ? BUDGET_NS : BUDGET_WITHOUT_SLOT_NS);
+}
+
+int write_view_step(struct write_view *v) {
+  if (v->worker && atomic_load_explicit(&v->worker->cancelled, memory_order_relaxed))
+    return dw_fail(DW_CLOSED, "nothing was written: the node has stopped taking writes");
+  if (v->budget.state != BUDGET_RUNNING || ++v->budget.steps % STEPS_PER_CHECK || !is_over_budget(v)) return DW_OK;
+  return write_view_expect_long(v);
+}
+
+/* ---- locks ----------------------------------------------------------------------------------------- */
+
+/* Byte 6 of a prepared transaction's id is never 0. */
+dw_token long_write_token(enum long_wait kind, uint64_t age) {
+  dw_token t = {.bytes[7] = (uint8_t)kind};
+  put_u64(t.bytes + 8, age);
+  return t;
+}
+
+enum long_wait long_wait_of(const dw_token *holder) {
+  return holder->bytes[6] ? LONG_WAIT_NONE : (enum long_wait)holder->bytes[7];
+}
+
+bool long_wait_goes_on(const dw_engine *e, const dw_token *holder) {
+  const struct long_writes *l = long_writes_of(e);
+  const enum long_wait kind = long_wait_of(holder);
+  if (kind == LONG_WAIT_FOR_SLOT) return l->running == LONG_WRITES_MAX;
+  EACH_WRITE(w, l) {
+    if (w->age == get_u64(holder->bytes + 8) && !(kind == LONG_WAIT_FOR_LOCK ? w->released : w->finished)) return true;
+  }
+  return false;
+}
+
+const struct long_write *long_write_holding(const struct long_writes *l, const struct long_write *self,
+                                            const struct key_lock *lock) {
+  EACH_WRITE(w, l) {
+    if (w != self && !w->released && lock_set_overlaps(&w->locks, lock)) return w;
+  }
+  return NULL;
+}
+
+static bool name_holder(const struct long_write *w, dw_token *holder) {
+  if (w) *holder = long_write_token(LONG_WAIT_FOR_LOCK, w->age);
+  return w != NULL;
+}
+
+bool long_writes_overlap(struct write_view *v, const struct key_lock *lock, dw_token *holder) {
+  const struct long_writes *l = long_writes_of(v->e);
+  return long_writes_exist(l) && name_holder(long_write_holding(l, v->request->long_write, lock), holder);
+}
+
+bool long_writes_search(struct write_view *v, key_lock_match_fn matches, const void *arg, dw_token *holder) {
+  EACH_WRITE(w, long_writes_of(v->e)) {
+    if (!w->released && lock_set_search(&w->locks, matches, arg)) return name_holder(w, holder);
+  }
+  return false;
+}
+
+void long_write_release(dw_engine *e, struct long_write *w) {
+  w->released = true;
+  engine_key_locks(e)->released = true;
+}
+
+void long_writes_begin_group(struct long_writes *l) {
+  if (l->leader_holds_mu) return;
+  pthread_mutex_lock(&l->mu);
+  l->leader_holds_mu = true;
+}
+
+void long_writes_end_group(struct long_writes *l) {
+  l->leader_holds_mu = false;
+  pthread_mutex_unlock(&l->mu);
+}
+
+/* ---- a worker's life ------------------------------------------------------------------------------- */
+
+void long_write_let_go(dw_engine *e, struct write_request *r) {
+  r->long_write->request = NULL;
+  r->long_write = NULL;
+  pipeline_moved(e);
+}
+
+bool long_write_fail_later(struct write_request *r, int rc) {
+  struct long_write *w = r->long_write;
+  if (w->finished) return false;
+  w->failed_rc = rc;
+  w->failure = dw_error_keep();
+  atomic_store(&w->cancelled, true);
+  return true;
+}
+
+/* The log role makes sure that the request has reached the list of waiting ones. */
+static void return_request(dw_engine *e, struct long_write *w) {
+  struct request_list done;
+  request_list_init(&done);
+  engine_lock(e);
+  log_role_take(e);
+  w->finished = true;
+  if (w->failed_rc) {
+    request_list_remove(&e->writers.lock_waits.list, w->request);
+    pipeline_finish(e, w->request, dw_fail_again(w->failed_rc, &w->failure), &done);
+  }
+  lock_waits_requeue(e);
+  log_role_release(e);
+  engine_unlock(e);
+  pipeline_wake(&done);
+}
+
+static void leave_slot(dw_engine *e, struct long_slot *slot) {
+  struct long_writes *l = long_writes_of(e);
+  struct long_write *w = slot->write;
+  engine_lock(e);
+  while (w->request && !e->stopping) pipeline_wait_moved(e, UINT64_MAX);
+  log_role_take(e);
+  if (w->request) long_write_let_go(e, w->request);
+  engine_unlock(e);
+  pthread_mutex_lock(&l->mu);
+  slot->write = NULL;
+  l->running--;
+  pthread_mutex_unlock(&l->mu);
+  engine_lock(e);
+  lock_waits_requeue(e);
+  log_role_release(e);
+  engine_unlock(e);
+}
+
+static void run_slot(void *arg) {
+  struct long_slot *slot = arg;
+  struct long_write *w = slot->write;
+  long_write_work(slot->e, w);
+  return_request(slot->e, w);
+  leave_slot(slot->e, slot);
+  lock_set_free(&w->locks);
+  buf_free(&w->out.body);
+  buf_free(&w->increments);
+  free(w);
+}
+
+void long_writes_init(dw_engine *e) {
+  struct long_writes *l = long_writes_of(e);
+  pthread_mutex_init(&l->mu, NULL);
+  for (struct long_slot *s = l->slots; s < l->slots + LONG_WRITES_MAX; s++)
+    *s = (struct long_slot){.job = {.run = run_slot, .arg = s}, .e = e};
+}
+
+void long_writes_stop(dw_engine *e) {
+  if (!e->conditional_writes) return;
+  struct long_writes *l = long_writes_of(e);
+  pthread_mutex_lock(&l->mu);
+  l->stopped = true;
+  EACH_WRITE(w, l) atomic_store(&w->cancelled, true);
+  pthread_mutex_unlock(&l->mu);
+  if (!l->started) return;
+  engine_lock(e);
+  stir(e);
+  pipeline_moved(e);
+  while (l->running) pipeline_wait_moved(e, UINT64_MAX);
+  engine_unlock(e);
+  for (size_t i = 0; i < LONG_WRITES_MAX; i++) thread_pool_cancel(&l->slots[i].job);
+}
+
+/* ---- starting and adopting ------------------------------------------------------------------------- */
+
+static int wait_for(struct write_view *v, enum long_wait kind, uint64_t age) {
+  const dw_token holder = long_write_token(kind, age);
+  return write_view_await_holder(v, &holder);
+}
+
+static dw_write_options options_like(const struct write_request *r) {
+  return (dw_write_options){.mode = (dw_mode)r->need.mode,
+                            .durability = (dw_durability)r->need.durability,
+                            .timeout_ms = (uint32_t)(r->timeout_ns / 1000000u)};
+}
+
+/* The key for which a write has given way is reserved at its start. Otherwise all writes that wait for one key would
+ * start together, only to give way again. */
+static int start(struct write_view *v, write_decide_fn work, void *arg) {
+  struct conditional_writes *x = v->e->conditional_writes;
+  struct long_writes *l = &x->long_writes;
+  struct write_request *r = v->request;
+  if (l->stopped) return dw_fail(DW_CLOSED, "nothing was written: the engine is closing");
+  EACH_WRITE(w, l) {
+    if (r->wanted_hash && !w->released && w->age < r->number &&
+        (w->reserved_hash == r->wanted_hash || lock_set_has_hash(&w->locks, r->wanted_hash)))
+      return wait_for(v, LONG_WAIT_FOR_LOCK, w->age);
+  }
+  if (l->running == LONG_WRITES_MAX) return wait_for(v, LONG_WAIT_FOR_SLOT, 0);
+  struct long_slot *slot = l->slots;
+  while (slot->write) slot++;
+  if (!(slot->write = malloc(sizeof *slot->write))) return dw_fail_nomem(sizeof *slot->write);
+  *slot->write = (struct long_write){.work = work,
+                                     .arg = arg,
+                                     .age = r->number,
+                                     .options = options_like(r),
+                                     .prepares = v->locking.takes,
+                                     .untracked_until = x->partial ? v->lsn - 1 : 0,
+                                     .reserved_hash = r->wanted_hash,
+                                     .invalidations = x->locks.invalidations,
+                                     .turn = *v->turn,
+                                     .out.tag = write_view_tag(v),
+                                     .request = r};
+  r->long_write = slot->write;
+  l->running++;
+  l->started++;
+  thread_pool_schedule(&slot->job);
+  return wait_for(v, LONG_WAIT_FOR_OWN_WORKER, r->number);
+}
+
+/* After a failed append, the worker may have missed a prepared transaction's lock that was only seemingly released. */
+static bool must_restart(const struct write_view *v, const struct long_write *w) {
+  return w->gave_way || w->out.tag != write_view_tag(v) ||
+         (w->invalidations != engine_key_locks(v->e)->invalidations && log_may_have_locks(v->e));
+}
+
+static int restart(struct write_view *v, struct long_write *w, write_decide_fn work, void *arg) {
+  const dw_token awaited = w->awaited;
+  v->request->wanted_hash = w->wanted_hash;
+  long_writes_of(v->e)->restarted++;
+  long_write_release(v->e, w);
+  engine_lock(v->e);
+  long_write_let_go(v->e, v->request);
+  const bool waits = key_locks_are_held(v->e, &awaited);
+  engine_unlock(v->e);
+  return waits ? write_view_await_holder(v, &awaited) : start(v, work, arg);
+}
+
+/* The operations are copied, because the write may still be postponed and decided again. */
+static int adopt(struct write_view *v, const struct long_write *w, dw_batch *out) {
+  struct key_lock lock;
+  if (w->rc) return dw_fail_again(w->rc, &w->error);
+  struct buf body = out->body;
+  int rc = append_slice(&body, buf_slice(&w->out.body));
+  *out = w->out;
+  out->body = body;
+  if (rc == DW_OK) rc = append_slice(&v->e->conditional_writes->increments, buf_slice(&w->increments));
+  for (struct slice rest = buf_slice(&w->locks.locks); rc == DW_OK && w->prepares && key_lock_next(&rest, &lock);)
+    rc = write_view_lock_read(v, &lock);
+  v->own_writes_bytes = body.len - out->ext_bytes; /* the decide function reads none of these keys any more */
+  v->budget.state = BUDGET_ADOPTED;
+  return rc;
+}
+
+int write_view_run_long(struct write_view *v, dw_batch *out, write_decide_fn work, void *arg) {
+  struct long_write *w = v->request->long_write;
+  v->request->is_long = true;
+  long_writes_begin_group(long_writes_of(v->e));
+  if (!w) return start(v, work, arg);
+  return must_restart(v, w) ? restart(v, w, work, arg) : adopt(v, w, out);
+}
+
+/* ---- names ----------------------------------------------------------------------------------------- */
+
+/* In the leader, the name is the position of the next operation. A worker does not know that. It takes the log's end
+ * at its start, which every later primary that has any of its commits has passed. */
+struct log_name write_view_new_name(struct write_view *v, const dw_batch *out) {
+  struct long_writes *l = long_writes_of(v->e);
+  if (!v->worker) return (struct log_name){v->lsn, out->ops};
+  pthread_mutex_lock(&l->mu);
+  const uint64_t number = FIRST_WORKER_NUMBER + l->names++ % FIRST_WORKER_NUMBER;
+  pthread_mutex_unlock(&l->mu);
+  return (struct log_name){v->turn->written, number};
+}
+
+/* The last commit of a long write that has ended may still be unapplied if it is in doubt, or from an earlier primary.
+ */
+dw_lsn long_writes_bound(dw_engine *e) {
+  struct long_writes *l = long_writes_of(e);
+  const dw_lsn applied = e->applied_lsn;
+  dw_lsn bound = applied;
+  pthread_mutex_lock(&l->mu);
+  EACH_WRITE(w, l) bound = least(bound, w->turn.written);
+  pthread_mutex_unlock(&l->mu);
+  return applied < e->tenure.recovered_lsn || applied < e->tenure.doubt_lsn ? 0 : bound;
+}
+
+bool long_write_may_publish(struct log_name name, dw_lsn bound) {
+  return name.number >= FIRST_WORKER_NUMBER && name.lsn >= bound;
+}
+
+struct long_write_stats long_write_stats_get(const dw_engine *e) {
+  const struct long_writes *l = long_writes_of(e);
+  return (struct long_write_stats){l->running, l->started, l->restarted};
+}

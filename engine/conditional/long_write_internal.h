@@ -1,0 +1,51 @@
+/* The state that the parts of long writes share. long_write.c has the log leader's part and a write's life cycle,
+ * and long_write_worker.c has what a worker's view does. The order of the mutexes is `long_writes.mu`, then the
+ * engine's. */
+#ifndef DW_ENGINE_CONDITIONAL_LONG_WRITE_INTERNAL_H
+#define DW_ENGINE_CONDITIONAL_LONG_WRITE_INTERNAL_H
+
+#include "engine/conditional/conditional_write_state.h"
+#include "engine/conditional/lock_set.h"
+
+struct long_write {
+  /* These do not change. */
+  write_decide_fn work;
+  void *arg;
+  uint64_t age; /* the request's number; a lower one is older */
+  dw_write_options options;
+  bool prepares;
+  dw_lsn untracked_until;        /* recent writes may lack the writes up to this LSN */
+  uint64_t reserved_hash;        /* of the key for which its last attempt has given way, or 0 */
+  uint64_t invalidations;        /* of the prepared locks, when it began */
+  struct conditional_group turn; /* only the time, the epoch and `written` are used */
+
+  /* `long_writes.mu` guards these. Only the worker changes `locks`. */
+  struct lock_set locks;
+  bool released;
+
+  /* These belong to the worker until it has `finished`. */
+  dw_batch out;
+  struct buf increments;
+  int rc;
+  struct dw_message error;
+  bool gave_way;        /* it must start again */
+  uint64_t wanted_hash; /* of the key that an older long write holds, or 0 */
+  dw_token awaited;     /* the holder of the lock that it has met */
+
+  /* The engine's mutex guards these. */
+  struct write_request *request; /* NULL once the request no longer refers to this struct */
+  bool finished;                 /* changing it also requires the log role */
+  int failed_rc;                 /* the request must be answered with this code and `failure` */
+  struct dw_message failure;
+
+  atomic_bool cancelled;
+};
+
+/* long_write.c. Requires `long_writes.mu`. Returns the write other than `self` that holds the lock, or NULL. */
+const struct long_write *long_write_holding(const struct long_writes *, const struct long_write *self,
+                                            const struct key_lock *);
+dw_token long_write_token(enum long_wait, uint64_t age);
+/* long_write_worker.c. Runs the work, and stores its result. */
+WITHOUT_MU void long_write_work(dw_engine *, struct long_write *);
+
+#endif

@@ -1,0 +1,160 @@
+/* What a long write does on its worker (long_write.h): it locks keys, waits for the store, and stages commits. */
+#include "engine/commit/pipeline.h"
+#include "engine/conditional/long_write_internal.h"
+#include "engine/core/c_locale.h"
+#include "engine/format/features.h"
+#include "wal/base/minmax.h"
+
+#define POLL_NS 5000000u
+
+/* ---- locks ----------------------------------------------------------------------------------------- */
+
+static int give_way(struct long_write *w, dw_token holder, uint64_t wanted_hash) {
+  w->gave_way = true;
+  w->awaited = holder;
+  w->wanted_hash = wanted_hash;
+  return dw_fail(DW_WOULD_BLOCK, "this write must wait for a lock, and then start again");
+}
+
+/* Returns the LSN up to which the store must have the log before the locked data is read. */
+static dw_lsn last_write(const struct conditional_writes *x, const struct key_lock *lock, const uint8_t *logged_key) {
+  if (lock->flags & LOCK_RANGE) return x->end;
+  const struct recent_write *c = recent_writes_find(x->logged, logged_key, lock->key.n + 1);
+  return c ? c->lsn : recent_writes_floor(x->logged);
+}
+
+/* Requires `long_writes.mu`. Sets *busy if a younger write holds the lock. A prepared transaction commits without
+ * regard to locks, so its keys may not even be read. */
+static int try_lock(struct conditional_writes *x, struct long_write *w, const struct key_lock *lock, bool *busy) {
+  struct key_lock exclusive = *lock;
+  exclusive.flags |= LOCK_WRITTEN;
+  if (lock->flags & LOCK_RANGE) exclusive.key = exclusive.end = (struct slice){0};
+  const dw_token *prepared = lock_table_conflict(&x->locks.table, &exclusive);
+  if (prepared) return give_way(w, *prepared, 0);
+  const struct long_write *other = long_write_holding(&x->long_writes, w, &exclusive);
+  *busy = other && other->age > w->age;
+  if (!other) return lock_set_add(&w->locks, lock);
+  return *busy ? DW_OK : give_way(w, long_write_token(LONG_WAIT_FOR_LOCK, other->age), key_lock_hash(lock));
+}
+
+static void await_progress(dw_engine *e, dw_lsn lsn) {
+  engine_lock(e);
+  if (e->applied.lsn < lsn) pipeline_wait_moved(e, engine_now_ns(e) + POLL_NS);
+  engine_unlock(e);
+}
+
+static int await_applied(struct write_view *v, dw_lsn lsn) {
+  if (v->e->applied_lsn >= lsn) return DW_OK;
+  const uint64_t until_ns = engine_now_ns(v->e) + v->worker->options.timeout_ms * 1000000ull;
+  int rc = DW_OK;
+  while (v->e->applied_lsn < lsn && (rc = write_view_step(v)) == DW_OK) {
+    if (engine_now_ns(v->e) > until_ns)
+      return dw_fail(DW_TIMEOUT,
+                     "nothing was written: timed out waiting for an earlier write that this one depends on (LSN %llu)",
+                     (unsigned long long)lsn);
+    await_progress(v->e, lsn);
+  }
+  return rc;
+}
+
+int long_write_lock(struct write_view *v, const struct key_lock *lock, const uint8_t *logged_key) {
+  struct conditional_writes *x = v->e->conditional_writes;
+  struct long_write *w = v->worker;
+  dw_lsn needed = 0;
+  int rc = DW_OK;
+  for (bool busy = !lock_set_covers(&w->locks, lock); busy && (rc = write_view_step(v)) == DW_OK;) {
+    pthread_mutex_lock(&x->long_writes.mu);
+    rc = try_lock(x, w, lock, &busy);
+    if (logged_key) needed = greatest(w->untracked_until, last_write(x, lock, logged_key));
+    pthread_mutex_unlock(&x->long_writes.mu);
+    if (rc) return rc;
+    if (busy) await_progress(v->e, UINT64_MAX);
+  }
+  return rc ? rc : await_applied(v, needed);
+}
+
+/* This also locks the keys that the work has written without reading them, so the leader has no operation to check. */
+static int lock_written_keys(struct write_view *v) {
+  const dw_batch *out = v->out;
+  struct wal_op op;
+  int rc = DW_OK;
+  for (size_t at = out->ext_bytes; rc == DW_OK && body_next_op(out->body.data, out->body.len, &at, &op) == DW_OK;) {
+    if (!ns_is_database(op.key[0])) continue;
+    const struct key_lock lock = key_lock_of_op(&op);
+    rc = long_write_lock(v, &lock, NULL);
+  }
+  return rc;
+}
+
+void long_write_work(dw_engine *e, struct long_write *w) {
+  C_LOCALE_GUARD;
+  struct write_view v = {.e = e, .turn = &w->turn, .lsn = w->turn.written + 1, .out = &w->out, .worker = w};
+  w->rc = w->work(w->arg, &v, &w->out);
+  if (w->rc == DW_OK) w->rc = lock_written_keys(&v);
+  if (w->rc) w->error = dw_error_keep();
+  w->gave_way |= v.waits_for != 0;
+  recent_writes_destroy(v.own_writes);
+}
+
+int long_write_note_increment(struct write_view *v, uint32_t op, int64_t delta) {
+  return buf_append(&v->worker->increments, &(struct wal_added){op, delta}, sizeof(struct wal_added));
+}
+
+/* ---- staged commits -------------------------------------------------------------------------------- */
+
+bool write_view_on_worker(const struct write_view *v) {
+  return v->worker != NULL;
+}
+
+/* A trigger and a prepare need all operations at once. */
+bool write_view_may_stage(struct write_view *v, const void *key, size_t klen) {
+  if (v->worker ? v->worker->prepares : !write_view_may_move(v) || v->locking.takes) return false;
+  return v->out->tag && !write_view_has_trigger(v, key, klen) &&
+         features_check(v->e, BLOCK_FEATURE_STAGED_RESULTS) == DW_OK;
+}
+
+struct staging {
+  dw_engine *e;
+  const dw_batch *batch;
+  bool answered; /* the engine's mutex guards this and the following */
+  int rc;
+  struct dw_message error;
+};
+
+/* Only the worker reads these records before their key refers to them, and it reads them from the store. */
+static int decide_staged(void *staging, struct write_view *v, dw_batch *out) {
+  const dw_batch *batch = ((struct staging *)staging)->batch;
+  int rc = append_slice(&out->body, buf_slice(&batch->body));
+  out->ops = batch->ops;
+  out->kind = batch->kind;
+  write_view_skip_tracking(v);
+  if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_COLLECTIONS);
+  return rc ? rc : write_view_require_feature(v, out, BLOCK_FEATURE_STAGED_RESULTS);
+}
+
+static void staged(void *staging, int rc, dw_lsn lsn) {
+  struct staging *s = staging;
+  dw_engine *e = s->e;
+  (void)lsn;
+  engine_lock(e);
+  if (rc) s->error = dw_error_keep();
+  s->rc = rc;
+  s->answered = true;
+  pipeline_moved(e);
+  engine_unlock(e);
+}
+
+/* A blocking write could make this thread the log leader, which would run other scripts inside this one. */
+int write_view_stage(struct write_view *v, const dw_batch *batch) {
+  struct staging s = {.e = v->e, .batch = batch};
+  const int rc = conditional_write_async(v->e, &v->worker->options, NULL,
+                                         &(struct conditional_write){decide_staged, &s}, false, staged, &s);
+  if (rc) return rc;
+  engine_lock(v->e);
+  while (!s.answered) pipeline_wait_moved(v->e, UINT64_MAX);
+  engine_unlock(v->e);
+  if (!s.rc) return DW_OK;
+  return s.error.in_doubt
+             ? dw_fail(s.rc, "nothing was written: a part of the result was not confirmed by the disk or the followers")
+             : dw_fail_again(s.rc, &s.error);
+}

@@ -1,0 +1,244 @@
+"""Tests commands and scripts that take long.   usage: long_writes_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan tsan coverage lua
+
+import concurrent.futures
+import json
+import pathlib
+import random
+import sys
+
+sys.path[:0] = f"{sys.argv[1]}/tests/support", f"{sys.argv[1]}/tests/integration/erasure"
+from markers import Markers, await_complete, erase, pull, start_named
+from nodes import Refused, Router, dabbawal, peers
+from processes import await_
+from replays import diverge
+from scenes import play, says
+
+SPIN = "for i = 1, 1000000 do end "  # enough to leave the log leader
+FOREVER = " while true do end"
+FIELDS = {f"field {i}": f"{i:04}" * 2500 for i in range(500)}  # a copy takes several commits
+
+
+def info(node, name):
+    return int(node.redis.info("stats")[name])
+
+
+def lock(node, script):
+    """Returns a connection that runs the script, and then does not end it."""
+    mark = f"locked {random.getrandbits(64)}"
+    client = node.connect().send(("EVAL", f"{script} {SPIN} redis.log(redis.LOG_WARNING, '{mark}'){FOREVER}", 0))
+    node.await_log(mark)
+    return client
+
+
+def kill(node, client):
+    assert node.call("SCRIPT", "KILL") == "OK"
+    says(error_of(client), "SCRIPT KILL")
+
+
+def error_of(client):
+    try:
+        return f"no error: {client.reply()}"
+    except Refused as error:
+        return str(error)
+
+
+def times_out(node, *words):
+    """Returns the error. On a busy machine, the short timeout can pass in the queue, before the write meets the lock."""
+    def attempt():
+        with node.connect() as client:
+            client.call("DW.MODE", "ASYNC", "TIMEOUT", 30)
+            return "timed out in the queue" not in (error := str(client.ask(*words))) and error
+    return await_("the write to meet the lock", attempt)
+
+
+def fill(node, key="large"):
+    node.redis.hset(key, mapping=FIELDS)
+    return node
+
+
+def has_all_fields(node, key):
+    return {name.decode(): value.decode() for name, value in node.redis.hgetall(key).items()} == FIELDS
+
+
+def an_endless_script_holds_up_only_its_keys(node):
+    node.start().pipeline("SET read 1", "RPUSH list a")
+    with lock(node, "redis.call('GET', 'read') redis.call('RPUSH', 'list', 'b')") as script, node.connect() as waiting:
+        script.send("SET later 1")
+        assert node.pipeline("INCR other", "GET later", "LRANGE list 0 -1") == [1, None, ["a"]]
+        for command in ("SET read 2", "LPOP list", "BLPOP list 1", "RENAME other list", "FLUSHALL"):
+            says(times_out(node, *command.split()), "nothing was written", "long command or script")
+        waiting.send("RPUSH list c")
+        kill(node, script)
+        assert (script.reply(), waiting.reply()) == ("OK", 2)
+    assert node.call("LRANGE", "list", 0, -1) == ["a", "c"]
+
+
+def a_script_that_lists_keys_locks_its_database(node):
+    node.start().pipeline(("SET", "k", 1), *(("SET", i, 1) for i in range(5000)))
+    assert node.call("EVAL", "redis.call('DEL', 'k') return #redis.call('KEYS', '*')", 0) == 5000 and info(node, "dw_long_writes") == 1
+    with lock(node, "redis.call('SCAN', 0)") as script:
+        says(times_out(node, "SET", "new", 1), "long command or script")
+        assert node.pipeline("SELECT 1", "SET new 1") == ["OK", "OK"]
+        kill(node, script)
+
+
+def a_read_only_script_in_a_pipeline_holds_up_nobody(node):
+    with node.start().connect() as client:
+        client.send("SET a 1", ("EVAL_RO", FOREVER, 0), "SET b 1")
+        await_("the script", lambda: info(node, "dw_long_writes_running"))
+        assert client.reply() == "OK" and node.call("SET", "c", 1) == "OK"
+        kill(node, client)
+        assert client.reply() == "OK"
+
+
+def long_and_short_transfers_keep_the_total(node):
+    """Each script reads before its slow part and writes after it, so any write in between would be lost."""
+    move = "local a = redis.call('GET', KEYS[1]) %s local b = redis.call('GET', KEYS[2]) redis.call('MSET', KEYS[1], a - 1, KEYS[2], b + 1)"
+    accounts = [f"account:{i}" for i in range(4)]
+
+    def transfer(seed):
+        rng, net = random.Random(seed), dict.fromkeys(accounts, 0)
+        with node.connect() as client:
+            for _ in range(25):
+                source, target = rng.sample(accounts, 2)
+                client.pipeline(*rng.choice((
+                    [("EVAL", move % SPIN, 2, source, target)], [("DW.ONCE", client.call("DW.TOKEN"), "EVAL", move % SPIN, 2, source, target)] * 2,
+                    [("EVAL", move % "", 2, source, target)], [("DECR", source), ("INCR", target)])))
+                net[source], net[target] = net[source] - 1, net[target] + 1
+        return net
+
+    node.start("--ack-timeout", "60s").redis.mset(dict.fromkeys(accounts, 0))
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:
+        nets = list(pool.map(transfer, range(6)))
+    assert [int(value) for value in node.call("MGET", *accounts)] == [sum(net[account] for net in nets) for account in accounts]
+    assert info(node, "dw_long_writes") > 30 and node.metric("long_writes_total")[0] > 30
+
+
+def a_watched_key_that_changes_meanwhile_aborts_the_transaction(node):
+    with lock(node.start("--ack-timeout", "60s"), "redis.call('GET', 'k')") as script, node.connect() as client:
+        client.pipeline("WATCH watched", "MULTI", ("EVAL", f"{SPIN} return redis.call('INCR', 'k')", 0))
+        client.send("EXEC")
+        await_("the transaction to give way", lambda: info(node, "dw_long_write_restarts"))
+        node.set("watched", 1)
+        kill(node, script)
+        assert client.reply() is None and node.call("GET", "k") is None
+
+
+def long_writes_and_prepared_transactions_wait_for_each_other(node):
+    increment = ("EVAL", f"local n = redis.call('GET', 'read') {SPIN} return redis.call('INCRBY', 'k', n)", 0)
+    txn = node.start("--ack-timeout", "60s").pipeline("SET read 1", "DW.TOKEN")[1]
+    node.pipeline("MULTI", increment, ("DW.PREPARE", txn, "ACCEPTRISK"))
+    says(times_out(node, "SET", "read", 2), txn)
+    with node.connect() as client:
+        client.send(increment)
+        await_("the script to give way", lambda: info(node, "dw_long_write_restarts"))
+        node.call("DW.COMMIT", txn)
+        assert client.reply() == 2
+    with lock(node, "redis.call('GET', 'k')") as script, node.connect() as client:
+        client.pipeline("DW.MODE ASYNC TIMEOUT 1000", "MULTI", "INCR k")
+        says(client.ask("DW.PREPARE", node.call("DW.TOKEN"), "ACCEPTRISK"), "nothing was written")
+        kill(node, script)
+
+
+def a_long_script_increments_a_linked_counter(here, there):
+    start_named(here, there)
+    for node in (here, there):
+        dabbawal("merge", "set", node.resp, "count:", "counter")
+    pull(here, there)
+    pull(there, here)
+    there.call("INCRBY", "count:1", 10)
+    here.call("EVAL", f"{SPIN} redis.call('INCR', 'count:1') redis.call('INCR', 'count:1')", 0)
+    says(here.ask("EVAL", f"{SPIN} return redis.call('INCR', 'plain')", 0), "merge rule")
+    await_("the sum", lambda: here.call("GET", "count:1") == there.call("GET", "count:1") == "12")
+    assert info(here, "dw_long_writes") == 2
+
+
+def a_switchover_ends_a_script_without_effect(old, new):
+    old.start("--node-id", 1, *peers(old, new))
+    new.start("--node-id", 2, "--primary", old.listen, *peers(old, new))
+    old.await_followers(1, counting=False)
+    with lock(old, "redis.call('SET', 'k', 1)") as script:
+        dabbawal("switchover", old.address, new.address)
+        says(error_of(script), "READONLY")
+    assert new.call("GET", "k") is None and not info(old, "dw_long_writes_running")
+    with Router(old.processes, new).start().connect() as client:
+        assert client.call("EVAL", f"{SPIN} return redis.call('INCR', 'k')", 0) == 1
+
+
+def large_results_are_whole_on_followers_and_in_the_feed(primary, follower):
+    primary.start()
+    follower.start("--primary", primary.listen)
+    primary.await_followers(1, counting=False)
+    members = {f"{i:04}" * 500: i for i in range(1500)}
+    primary.pipeline(("ZADD", "z", *(word for name, score in members.items() for word in (score, name))), ("SADD", "s", *members))
+    fill(primary)
+    for command in ("COPY large copy", "COPY z zcopy", "ZUNIONSTORE zunion 1 z", "SUNIONSTORE s s", "SORT s ALPHA STORE sorted"):
+        before = primary.status()["commit_lsn"]
+        primary.call(*command.split())
+        assert primary.status()["commit_lsn"] > before + 1, command
+    primary.pipeline("MULTI", "HDEL copy field", "HSET large extra 1", "COPY large changed", "HDEL changed extra", "EXEC")
+    follower.await_lsn("applied_lsn", primary.set("end", 1))
+    assert has_all_fields(follower, "copy") and has_all_fields(follower, "changed") and follower.call("LRANGE", "sorted", 0, -1) == list(members)
+    assert [follower.call("ZRANK", key, list(members)[700]) for key in ("zcopy", "zunion")] == [700, 700]
+    feed = [json.loads(line) for line in dabbawal("feed", follower.resp, "--no-follow", "--from", 0).splitlines() if line.startswith("{")]
+    assert {change["field"]: change["value"] for change in feed if change.get("key") == "copy" and "field" in change} == FIELDS
+
+
+def the_cleanup_spares_an_unfinished_result_until_it_is_abandoned(node):
+    fill(fill(node.start()), "old").set("target", "before")
+    with lock(node, "redis.call('COPY', 'large', 'target', 'REPLACE')"):
+        node.call("DEL", "old")
+        await_("the cleanup", lambda: info(node, "dw_cleanup_collections") and not info(node, "dw_cleanup_active"))
+        assert info(node, "dw_cleanup_collections") == 1
+        node.kill()
+    assert node.start().call("GET", "target") == "before"
+    await_("the cleanup", lambda: node.set("written", 1) and info(node, "dw_cleanup_collections") == 1)
+
+
+def an_erasure_removes_an_abandoned_result(node):
+    """The second script keeps the cleanup from knowing that the first one's result is abandoned."""
+    markers = Markers()
+    node.start().redis.hset("source", mapping={**FIELDS, "a": markers["secret"]})
+    with lock(node, "redis.call('GET', 'unrelated')") as script:
+        says(node.ask("EVAL", "redis.call('COPY', 'source', 'customer') redis.call('SET', '', 1)", 0), "key")
+        erasure = erase(node, "customer")
+        await_("the wait", lambda: "a long command" in dabbawal("erasure", "status", node.resp, erasure))
+        kill(node, script)
+    erase(node, "source")
+    await_complete(node, 2)
+    assert not markers.find(node.dir)
+
+
+def a_result_in_a_diverged_file_can_be_replayed_and_erased(old, new):
+    markers = Markers()
+
+    def write(node):
+        node.redis.hset("customer:source", mapping={"a": markers["secret"], **FIELDS})
+        node.call("COPY", "customer:source", "customer:copy")
+
+    file = diverge(old, new, write)
+    dabbawal("diverged", "replay", file, "--to", new.resp)
+    assert new.redis.hgetall("customer:copy") == new.redis.hgetall("customer:source") != {}
+    erase(new, "--prefix", "customer:")
+    await_complete(new)
+    assert not markers.find(pathlib.Path(old.dir, "diverged"))
+
+
+def pipelined_pops_share_a_commit(node):
+    elements = [f"{i:03}\r\n-NOT an error" for i in range(100)]
+    node.start().pipeline(("RPUSH", "l", *elements), ("SADD", "s", *elements), ("ZADD", "z", *(w for e in elements for w in (0, e))))
+    for pop, as_element in (("LPOP l", str), ("SPOP s", str), ("ZPOPMIN z", lambda reply: reply[0])):
+        before = node.status()["commit_lsn"]
+        *popped, one_more, two_more = node.pipeline(*[pop.split()] * 102)
+        assert (sorted if pop == "SPOP s" else list)(map(as_element, popped)) == elements and not one_more and not two_more
+        assert node.status()["commit_lsn"] < before + 10
+    assert node.call("DBSIZE") == 0 == info(node, "total_error_replies")
+
+
+play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_its_database, a_read_only_script_in_a_pipeline_holds_up_nobody,
+     long_and_short_transfers_keep_the_total, a_watched_key_that_changes_meanwhile_aborts_the_transaction,
+     long_writes_and_prepared_transactions_wait_for_each_other, a_long_script_increments_a_linked_counter,
+     a_switchover_ends_a_script_without_effect, large_results_are_whole_on_followers_and_in_the_feed,
+     the_cleanup_spares_an_unfinished_result_until_it_is_abandoned, an_erasure_removes_an_abandoned_result,
+     a_result_in_a_diverged_file_can_be_replayed_and_erased, pipelined_pops_share_a_commit)
