@@ -284,6 +284,7 @@ static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct
     request_list_take(&e->writers.queue, &turn->later);
   }
   if (rc) key_locks_invalidate(e);
+  if (rc) engine_key_locks(e)->failed_changes += turn->changes_locks;
   if (turn->locked.head || e->writers.lock_waits.list.head) lock_waits_update(e, &turn->locked, done);
   if (rc) dw_fail_again(rc, &why);
 }

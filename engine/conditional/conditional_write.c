@@ -263,6 +263,7 @@ static void decide_group(dw_engine *e, struct conditional_group *t) {
       t->waits_for = v.waits_for;
       request_list_push(&t->later, r);
     } else if (v.locking.waits) {
+      if (v.budget.state == BUDGET_ADOPTED) long_write_discard(e, r); /* the holder may be waiting for its locks */
       r->lock_holder = x->locks.awaited;
       request_list_push(&t->locked, r);
     } else if (rc || ends) {
@@ -273,6 +274,7 @@ static void decide_group(dw_engine *e, struct conditional_group *t) {
       lsn++;
       if (x->on && !v.untracked) record(e, r, lsn, any_waiting && !v.wait);
       if (r->long_write) long_write_release(e, r->long_write);
+      t->changes_locks |= v.locking.takes || v.locking.releases;
       if (v.locking.takes || v.locking.releases)
         x->locks.owner->note_logged(e, x->bodies.data + r->made_at + r->ext_bytes, r->body_bytes - r->ext_bytes);
       last_kept = r;
@@ -290,5 +292,5 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   struct long_writes *l = &e->conditional_writes->long_writes;
   if (long_writes_exist(l)) long_writes_begin_group(l);
   decide_group(e, t);
-  if (l->leader_holds_mu) long_writes_end_group(l);
+  if (l->leader_holds_mu) long_writes_end_group(e, t);
 }

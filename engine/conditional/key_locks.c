@@ -12,7 +12,6 @@ void key_locks_invalidate(dw_engine *e) {
   struct key_locks *l = engine_key_locks(e);
   l->loaded = false;
   l->released = true;
-  l->invalidations++;
   l->in_use = l->epoch || log_may_have_locks(e);
 }
 

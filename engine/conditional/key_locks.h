@@ -13,13 +13,14 @@
 
 struct lock_owner {
   uint32_t feature;          /* the BLOCK_FEATURE_* of a log that may hold locks */
-  write_decide_fn releasing; /* a write with this decide function never waits behind others */
+  write_decide_fn releasing; /* a write with this decide function never waits for the owner's locks */
 
   int (*load)(struct write_view *); /* fills the table unless it is `loaded`; has the errors of write_view_get */
   /* For a write that takes locks. `note_read` sees each key and range that it reads. After its decide function, `take`
    * gets its operations and checks their locks, and `store` replaces `out` with the records to log instead. */
   int (*note_read)(struct write_view *, const struct key_lock *);
   int (*take)(struct write_view *, struct slice own, const dw_batch *out);
+  int (*may_await)(struct write_view *, const dw_token *holder); /* fails if waiting could end in a cycle */
   int (*store)(struct write_view *, uint32_t user, struct write_policy, dw_batch *out);
   /* Updates the table from the operations of a write that takes or releases locks, and that will be logged. */
   void (*note_logged)(dw_engine *, const uint8_t *body, size_t n);
@@ -37,7 +38,7 @@ struct key_locks {
   bool loaded;                    /* `table` matches the log */
   bool released;                  /* a lock may have been released since the waiting writes were last looked at */
   uint64_t epoch;                 /* in which `table` was last loaded */
-  uint64_t invalidations;         /* calls of key_locks_invalidate */
+  uint64_t failed_changes;        /* groups that took or released locks, and could not be appended */
   struct lock_table table;
   dw_token awaited; /* the holder of the lock that the current write waits for */
 };

@@ -7,7 +7,7 @@
 #include "engine/conditional/long_write_engine.h"
 #include "engine/core/internal.h"
 
-#define MAX_WORKERS 8u /* half of a Redis server's worker threads */
+#define MAX_BLOCKED_THREADS 8u /* half of a Redis server's worker threads */
 
 /* What the waiting writes hold. They may take only a part of it, so that other writes still get in. */
 struct usage {
@@ -25,9 +25,10 @@ static struct usage with(struct usage u, const struct write_request *r) {
 static bool is_too_much(const dw_engine *e, struct usage u, const struct write_request *r) {
   const enum long_wait kind = long_wait_of(&r->lock_holder);
   if (kind == LONG_WAIT_FOR_OWN_WORKER && !r->behind_lock) return false;
-  if (kind) return u.count > e->memory.queue_count || u.bytes >= e->memory.queue || (!r->fn && u.workers > MAX_WORKERS);
+  if (kind)
+    return u.count > e->memory.queue_count || u.bytes >= e->memory.queue || (!r->fn && u.workers > MAX_BLOCKED_THREADS);
   return u.count > e->memory.queue_count / 16 || u.bytes >= e->memory.queue / (u.count == 1 ? 2 : 4) ||
-         u.workers > MAX_WORKERS;
+         u.workers > MAX_BLOCKED_THREADS;
 }
 
 static const void *source_of(const struct write_request *r) {
@@ -38,11 +39,12 @@ static unsigned source_bit(const struct write_request *r) {
   return (unsigned)((uintptr_t)source_of(r) * 0x9e3779b97f4a7c15ull >> 52);
 }
 
-/* A step such as a commit never waits, because it may be what releases the lock. */
+/* A step such as a commit never waits for a prepared transaction, because it may be what releases the lock. */
 bool lock_waits_follow(const dw_engine *e, const struct request_list *waiting, struct write_request *r) {
-  if (!source_of(r) || r->decide == engine_key_locks(e)->owner->releasing) return false;
+  const bool is_step = r->decide == engine_key_locks(e)->owner->releasing;
+  if (!source_of(r)) return false;
   for (const struct write_request *earlier = waiting->head; earlier; earlier = earlier->next) {
-    if (source_of(earlier) != source_of(r)) continue;
+    if (source_of(earlier) != source_of(r) || (is_step && !long_wait_of(&earlier->lock_holder))) continue;
     r->lock_holder = earlier->lock_holder;
     return r->behind_lock = true;
   }
@@ -62,13 +64,14 @@ bool lock_waits_has_waited(const struct write_request *r) {
 int lock_waits_fail(const dw_engine *e, const struct write_request *r) {
   const enum long_wait kind = long_wait_of(&r->lock_holder);
   if (kind)
-    return dw_fail(
-        DW_TIMEOUT, "nothing was written: %s; try again",
-        kind == LONG_WAIT_FOR_SLOT
-            ? "this or an earlier write of this client is long, and all workers for long writes are busy"
-        : kind == LONG_WAIT_FOR_OWN_WORKER ? "too many writes are waiting, and this one is long or follows a long one"
-        : r->behind_lock ? "an earlier write of this client waits for a key that a long command or script is using"
-                         : "a long command or script is using one of the keys");
+    return dw_fail(DW_TIMEOUT, "nothing was written: %s; try again",
+                   kind == LONG_WAIT_FOR_SLOT
+                       ? "this or an earlier write of this client is long, and all workers for long writes are busy"
+                   : kind == LONG_WAIT_FOR_OWN_WORKER
+                       ? "this write is long or follows a long one, and the queue of writes is too long"
+                   : r->behind_lock
+                       ? "an earlier write of this client waits for a key that a long command or script is using"
+                       : "a long command or script is using one of the keys");
   return engine_key_locks(e)->owner->timed_out(&r->lock_holder, r->behind_lock);
 }
 

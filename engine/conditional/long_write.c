@@ -9,10 +9,10 @@
 
 #define STEPS_PER_CHECK 16u
 #define BUDGET_NS 2000000u
-#define BUDGET_WITHOUT_SLOT_NS                                                                                         \
-  20000000u                              /* so that a write that is just over budget need not wait for very long ones  \
-                                          */
+/* Without a free slot the budget is larger, so that a write that is just over it need not wait for very long ones. */
+#define BUDGET_WITHOUT_SLOT_NS 20000000u
 #define FIRST_WORKER_NUMBER (1ull << 32) /* no commit has that many operations */
+#define EXPIRY_RESTARTS_MAX 2u           /* keys may expire during every attempt */
 
 #define EACH_WRITE(w, l)                                                                                               \
   for (const struct long_slot *slot_ = (l)->slots; slot_ < (l)->slots + LONG_WRITES_MAX; slot_++)                      \
@@ -33,10 +33,6 @@ bool write_view_end_short(struct write_view *v) {
   const bool spent = v->budget.state == BUDGET_SPENT;
   v->budget.state = BUDGET_NONE;
   return spent;
-}
-
-void write_view_stay_in_leader(struct write_view *v) {
-  v->budget.state = BUDGET_NONE;
 }
 
 bool write_view_may_move(const struct write_view *v) {
@@ -63,13 +59,15 @@ static bool is_over_budget(struct write_view *v) {
 int write_view_step(struct write_view *v) {
   if (v->worker && atomic_load_explicit(&v->worker->cancelled, memory_order_relaxed))
     return dw_fail(DW_CLOSED, "nothing was written: the node has stopped taking writes");
+  if (v->worker && v->worker->gave_way) return dw_fail(DW_WOULD_BLOCK, "this write must start again");
   if (v->budget.state != BUDGET_RUNNING || ++v->budget.steps % STEPS_PER_CHECK || !is_over_budget(v)) return DW_OK;
   return write_view_expect_long(v);
 }
 
 /* ---- locks ----------------------------------------------------------------------------------------- */
 
-/* Byte 6 of a prepared transaction's id is never 0. */
+/* Byte 6 tells the two kinds of holder apart. It is 0 here, and has the UUID's version in a prepared transaction's id.
+ */
 dw_token long_write_token(enum long_wait kind, uint64_t age) {
   dw_token t = {.bytes[7] = (uint8_t)kind};
   put_u64(t.bytes + 8, age);
@@ -126,9 +124,16 @@ void long_writes_begin_group(struct long_writes *l) {
   l->leader_holds_mu = true;
 }
 
-void long_writes_end_group(struct long_writes *l) {
-  l->leader_holds_mu = false;
-  pthread_mutex_unlock(&l->mu);
+/* A write may have left the trigger's settings changed without being logged. Workers must not see those. */
+void long_writes_end_group(dw_engine *e, struct conditional_group *turn) {
+  struct conditional_writes *x = e->conditional_writes;
+  if (x->on && x->trigger.in_use && !x->trigger.loaded) {
+    dw_batch_clear(&x->out);
+    (void)x->trigger.ops->begin(&(struct write_view){.e = e, .turn = turn, .out = &x->out, .lsn = x->end + 1});
+  }
+  x->long_writes.state_is_loaded = (!x->trigger.in_use || x->trigger.loaded) && (!x->locks.in_use || x->locks.loaded);
+  x->long_writes.leader_holds_mu = false;
+  pthread_mutex_unlock(&x->long_writes.mu);
 }
 
 /* ---- a worker's life ------------------------------------------------------------------------------- */
@@ -225,10 +230,16 @@ static int wait_for(struct write_view *v, enum long_wait kind, uint64_t age) {
   return write_view_await_holder(v, &holder);
 }
 
+/* A part that has the defaults must also change with them, for example when an operator lowers the mode. */
 static dw_write_options options_like(const struct write_request *r) {
-  return (dw_write_options){.mode = (dw_mode)r->need.mode,
-                            .durability = (dw_durability)r->need.durability,
-                            .timeout_ms = (uint32_t)(r->timeout_ns / 1000000u)};
+  const struct block_need *need = &r->asked;
+  dw_write_options o = {.durability = (dw_durability)need->durability,
+                        .timeout_ms = (uint32_t)(r->timeout_ns / 1000000u)};
+  if (need->from_default) return o;
+  o.mode = (dw_mode)need->mode;
+  o.ack = (dw_ack)need->ack;
+  o.acks = need->default_acks ? 0 : need->acks;
+  return o;
 }
 
 /* The key for which a write has given way is reserved at its start. Otherwise all writes that wait for one key would
@@ -252,9 +263,9 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .age = r->number,
                                      .options = options_like(r),
                                      .prepares = v->locking.takes,
-                                     .untracked_until = x->partial ? v->lsn - 1 : 0,
+                                     .awaited_lsn = x->partial || !write_view_tag(v) ? v->lsn - 1 : 0,
                                      .reserved_hash = r->wanted_hash,
-                                     .invalidations = x->locks.invalidations,
+                                     .failed_changes = x->locks.failed_changes,
                                      .turn = *v->turn,
                                      .out.tag = write_view_tag(v),
                                      .request = r};
@@ -265,22 +276,37 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
   return wait_for(v, LONG_WAIT_FOR_OWN_WORKER, r->number);
 }
 
+static bool has_read_expired_key(const struct write_view *v, const struct long_write *w) {
+  return v->request->expiry_restarts < EXPIRY_RESTARTS_MAX &&
+         deadline_passed(w->first_deadline_ms, write_view_now_ms(v));
+}
+
 /* After a failed append, the worker may have missed a prepared transaction's lock that was only seemingly released. */
 static bool must_restart(const struct write_view *v, const struct long_write *w) {
   return w->gave_way || w->out.tag != write_view_tag(v) ||
-         (w->invalidations != engine_key_locks(v->e)->invalidations && log_may_have_locks(v->e));
+         w->failed_changes != engine_key_locks(v->e)->failed_changes || (w->rc == DW_OK && has_read_expired_key(v, w));
 }
 
-static int restart(struct write_view *v, struct long_write *w, write_decide_fn work, void *arg) {
+void long_write_discard(dw_engine *e, struct write_request *r) {
+  long_writes_of(e)->restarted++;
+  long_write_release(e, r->long_write);
+  engine_lock(e);
+  long_write_let_go(e, r);
+  engine_unlock(e);
+}
+
+static int restart(struct write_view *v, const struct long_write *w, write_decide_fn work, void *arg) {
   const dw_token awaited = w->awaited;
   v->request->wanted_hash = w->wanted_hash;
-  long_writes_of(v->e)->restarted++;
-  long_write_release(v->e, w);
+  if (!w->gave_way && has_read_expired_key(v, w)) v->request->expiry_restarts++;
+  long_write_discard(v->e, v->request);
   engine_lock(v->e);
-  long_write_let_go(v->e, v->request);
   const bool waits = key_locks_are_held(v->e, &awaited);
   engine_unlock(v->e);
-  return waits ? write_view_await_holder(v, &awaited) : start(v, work, arg);
+  if (!waits) return start(v, work, arg);
+  const int rc =
+      v->locking.takes && !long_wait_of(&awaited) ? engine_key_locks(v->e)->owner->may_await(v, &awaited) : DW_OK;
+  return rc ? rc : write_view_await_holder(v, &awaited);
 }
 
 /* The operations are copied, because the write may still be postponed and decided again. */

@@ -5,7 +5,7 @@
  * The worker's view locks each key before it reads it, waits until the key's earlier writes are applied, and then reads
  * the store. Other writes of a locked key wait (lock_waits.h), and so do later writes of the same client. Nothing that
  * the worker has read can therefore change before its result is logged. The locks exist only in memory. Time stands
- * still for the worker, so no key expires for it.
+ * still for the worker, so it starts again if a key that it has read has expired meanwhile.
  *
  * If two long writes want the same key, the older one waits and the younger one starts again once the key is free. An
  * engine without threads has no long writes. */
@@ -29,15 +29,15 @@ bool write_view_begin_short(struct write_view *);
 bool write_view_end_short(struct write_view *);
 /* Starts `work` on a worker, and returns an error that the decide function must pass on. When that is called again,
  * this fills `out` with the worker's operations and returns the result of `work`. `arg` must stay valid until the write
- * completes. On a worker, `work` may read only keys of databases and their elements, and may not ask for its LSN. */
+ * completes. `work` may not ask for its LSN. If it reads anything but keys of databases and their elements, it must do
+ * that first, and then stays in the leader. */
 int write_view_run_long(struct write_view *, dw_batch *out, write_decide_fn work, void *arg);
 
 /* Call this often in work that does not read keys, and return its error. */
 int write_view_step(struct write_view *);
 /* Like write_view_step, before work that is known to be long. */
 int write_view_expect_long(struct write_view *);
-bool write_view_may_move(const struct write_view *); /* true if that function would fail */
-void write_view_stay_in_leader(struct write_view *); /* for work that a worker cannot do; call it first */
+bool write_view_may_move(const struct write_view *); /* true if write_view_expect_long would fail */
 
 bool write_view_on_worker(const struct write_view *);
 /* For a worker. The snapshot is up to date for the keys that it has read, and for their elements, but lacks its own

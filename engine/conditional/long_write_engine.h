@@ -7,13 +7,16 @@
 #include "engine/conditional/long_write.h"
 #include "wal/base/thread_pool.h"
 
+struct conditional_group;
+
 struct long_writes {
   /* While any long write exists, the leader holds this mutex whenever it decides a group. A worker that holds it can
    * therefore read the recent writes, the prepared locks and the trigger. */
   pthread_mutex_t mu;
   bool leader_holds_mu;
-  bool stopped;   /* needs `mu` */
-  uint64_t names; /* needs `mu` */
+  bool state_is_loaded; /* needs `mu`; those locks and the trigger match the log */
+  bool stopped;         /* needs `mu` */
+  uint64_t names;       /* needs `mu` */
   /* Changing `running` or a slot's `write` needs both `mu` and the log role. */
   _Atomic unsigned running;
   struct long_slot {
@@ -42,8 +45,9 @@ WITHOUT_MU void long_writes_stop(dw_engine *); /* cancels the workers and waits 
 
 /* Call these around the deciding of a group. */
 void long_writes_begin_group(struct long_writes *);
-void long_writes_end_group(struct long_writes *);
-void long_write_release(dw_engine *, struct long_write *); /* its result will be logged */
+void long_writes_end_group(dw_engine *, struct conditional_group *);
+void long_write_release(dw_engine *, struct long_write *);               /* its result will be logged */
+WITHOUT_MU void long_write_discard(dw_engine *, struct write_request *); /* it will not, so the request starts again */
 /* These return false if no other long write has such a lock, and otherwise set *holder. */
 bool long_writes_overlap(struct write_view *, const struct key_lock *, dw_token *holder);
 bool long_writes_search(struct write_view *, key_lock_match_fn, const void *arg, dw_token *holder);
@@ -62,9 +66,12 @@ REQUIRES_MU void long_write_let_go(dw_engine *, struct write_request *);
 
 /* ---- for a worker's view (write_view.c) ------------------------------------------------------------ */
 
-/* Locks the key or range. If `logged_key`, which includes the namespace, is not NULL, the lock is for reading, and this
- * also waits until the store is up to date. */
+/* Locks the key or range for reading, and waits until the store is up to date. `logged_key` includes the namespace. */
 int long_write_lock(struct write_view *, const struct key_lock *, const uint8_t *logged_key);
+void long_write_note_deadline(struct write_view *, uint64_t deadline_ms); /* of a key that it has read, or 0 */
+/* Call these around a use of the trigger. If the first returns false, the answer does not matter. */
+bool long_write_begin_reading(struct write_view *);
+void long_write_end_reading(struct write_view *);
 int long_write_note_increment(struct write_view *, uint32_t op, int64_t delta);
 
 #endif

@@ -14,9 +14,9 @@ struct long_write {
   uint64_t age; /* the request's number; a lower one is older */
   dw_write_options options;
   bool prepares;
-  dw_lsn untracked_until;        /* recent writes may lack the writes up to this LSN */
-  uint64_t reserved_hash;        /* of the key for which its last attempt has given way, or 0 */
-  uint64_t invalidations;        /* of the prepared locks, when it began */
+  dw_lsn awaited_lsn;      /* recent writes may lack the writes up to this LSN, or it may be the upgrade to format 2 */
+  uint64_t reserved_hash;  /* of the key for which its last attempt has given way, or 0 */
+  uint64_t failed_changes; /* of the prepared locks, when it began */
   struct conditional_group turn; /* only the time, the epoch and `written` are used */
 
   /* `long_writes.mu` guards these. Only the worker changes `locks`. */
@@ -28,9 +28,10 @@ struct long_write {
   struct buf increments;
   int rc;
   struct dw_message error;
-  bool gave_way;        /* it must start again */
-  uint64_t wanted_hash; /* of the key that an older long write holds, or 0 */
-  dw_token awaited;     /* the holder of the lock that it has met */
+  uint64_t first_deadline_ms; /* of the keys that it has read, or 0 */
+  bool gave_way;              /* it must start again */
+  uint64_t wanted_hash;       /* of the key that an older long write holds, or 0 */
+  dw_token awaited;           /* the holder of the lock that it has met */
 
   /* The engine's mutex guards these. */
   struct write_request *request; /* NULL once the request no longer refers to this struct */

@@ -1,4 +1,5 @@
 /* What a long write does on its worker (long_write.h): it locks keys, waits for the store, and stages commits. */
+#include "engine/admission/admission_run.h"
 #include "engine/commit/pipeline.h"
 #include "engine/conditional/long_write_internal.h"
 #include "engine/core/c_locale.h"
@@ -9,11 +10,21 @@
 
 /* ---- locks ----------------------------------------------------------------------------------------- */
 
-static int give_way(struct long_write *w, dw_token holder, uint64_t wanted_hash) {
+bool long_write_begin_reading(struct write_view *v) {
+  struct long_writes *l = &v->e->conditional_writes->long_writes;
+  pthread_mutex_lock(&l->mu);
+  v->worker->gave_way |= !l->state_is_loaded;
+  return l->state_is_loaded;
+}
+
+void long_write_end_reading(struct write_view *v) {
+  pthread_mutex_unlock(&v->e->conditional_writes->long_writes.mu);
+}
+
+static void give_way(struct long_write *w, dw_token holder, uint64_t wanted_hash) {
   w->gave_way = true;
   w->awaited = holder;
   w->wanted_hash = wanted_hash;
-  return dw_fail(DW_WOULD_BLOCK, "this write must wait for a lock, and then start again");
 }
 
 /* Returns the LSN up to which the store must have the log before the locked data is read. */
@@ -24,56 +35,57 @@ static dw_lsn last_write(const struct conditional_writes *x, const struct key_lo
 }
 
 /* Requires `long_writes.mu`. Sets *busy if a younger write holds the lock. A prepared transaction commits without
- * regard to locks, so its keys may not even be read. */
-static int try_lock(struct conditional_writes *x, struct long_write *w, const struct key_lock *lock, bool *busy) {
-  struct key_lock exclusive = *lock;
-  exclusive.flags |= LOCK_WRITTEN;
-  if (lock->flags & LOCK_RANGE) exclusive.key = exclusive.end = (struct slice){0};
-  const dw_token *prepared = lock_table_conflict(&x->locks.table, &exclusive);
-  if (prepared) return give_way(w, *prepared, 0);
-  const struct long_write *other = long_write_holding(&x->long_writes, w, &exclusive);
-  *busy = other && other->age > w->age;
-  if (!other) return lock_set_add(&w->locks, lock);
-  return *busy ? DW_OK : give_way(w, long_write_token(LONG_WAIT_FOR_LOCK, other->age), key_lock_hash(lock));
+ * regard to locks, so the keys that it writes may not even be read. */
+static int try_lock(struct conditional_writes *x, struct long_write *w, struct key_lock lock, bool *busy) {
+  if (lock.flags & LOCK_RANGE) lock.key = lock.end = (struct slice){0};
+  const dw_token *prepared = lock_table_conflict(&x->locks.table, &lock);
+  if (prepared) give_way(w, *prepared, 0);
+  if (prepared || lock_set_covers(&w->locks, &lock)) return DW_OK;
+  const struct long_write *other = long_write_holding(&x->long_writes, w, &lock);
+  if (!other) return lock_set_add(&w->locks, &lock);
+  *busy = other->age > w->age;
+  if (!*busy) give_way(w, long_write_token(LONG_WAIT_FOR_LOCK, other->age), key_lock_hash(&lock));
+  return DW_OK;
 }
 
-static void await_progress(dw_engine *e, dw_lsn lsn) {
+/* Waits a moment, unless *lsn is applied. Lowers *lsn if its append has failed. *until_ns is 0 in the first call. */
+static int await_progress(struct write_view *v, dw_lsn *lsn, uint64_t *until_ns, const char *what) {
+  dw_engine *e = v->e;
+  const uint64_t now_ns = engine_now_ns(e);
+  if (!*until_ns) *until_ns = now_ns + v->worker->options.timeout_ms * 1000000ull;
+  if (now_ns > *until_ns) return dw_fail(DW_TIMEOUT, "nothing was written: timed out waiting for %s", what);
   engine_lock(e);
-  if (e->applied.lsn < lsn) pipeline_wait_moved(e, engine_now_ns(e) + POLL_NS);
+  if (lsn && !e->writers.log_busy) *lsn = least(*lsn, e->gate.written);
+  if (!lsn || e->applied.lsn < *lsn) pipeline_wait_moved(e, now_ns + POLL_NS);
   engine_unlock(e);
+  return write_view_step(v);
 }
 
-static int await_applied(struct write_view *v, dw_lsn lsn) {
-  if (v->e->applied_lsn >= lsn) return DW_OK;
-  const uint64_t until_ns = engine_now_ns(v->e) + v->worker->options.timeout_ms * 1000000ull;
+/* `logged_key` is NULL for a key that is only written. */
+static int take_lock(struct write_view *v, const struct key_lock *lock, const uint8_t *logged_key) {
+  struct conditional_writes *x = v->e->conditional_writes;
+  uint64_t until_ns = 0;
+  dw_lsn needed = 0;
   int rc = DW_OK;
-  while (v->e->applied_lsn < lsn && (rc = write_view_step(v)) == DW_OK) {
-    if (engine_now_ns(v->e) > until_ns)
-      return dw_fail(DW_TIMEOUT,
-                     "nothing was written: timed out waiting for an earlier write that this one depends on (LSN %llu)",
-                     (unsigned long long)lsn);
-    await_progress(v->e, lsn);
+  for (bool busy = true; rc == DW_OK && busy;) {
+    busy = false;
+    if (long_write_begin_reading(v)) rc = try_lock(x, v->worker, *lock, &busy);
+    if (logged_key) needed = greatest(v->worker->awaited_lsn, last_write(x, lock, logged_key));
+    long_write_end_reading(v);
+    if (rc == DW_OK)
+      rc = busy ? await_progress(v, NULL, &until_ns, "a long command or script that is using one of the keys")
+                : write_view_step(v);
   }
+  for (until_ns = 0; rc == DW_OK && v->e->applied_lsn < needed;)
+    rc = await_progress(v, &needed, &until_ns, "an earlier write that this one depends on");
   return rc;
 }
 
 int long_write_lock(struct write_view *v, const struct key_lock *lock, const uint8_t *logged_key) {
-  struct conditional_writes *x = v->e->conditional_writes;
-  struct long_write *w = v->worker;
-  dw_lsn needed = 0;
-  int rc = DW_OK;
-  for (bool busy = !lock_set_covers(&w->locks, lock); busy && (rc = write_view_step(v)) == DW_OK;) {
-    pthread_mutex_lock(&x->long_writes.mu);
-    rc = try_lock(x, w, lock, &busy);
-    if (logged_key) needed = greatest(w->untracked_until, last_write(x, lock, logged_key));
-    pthread_mutex_unlock(&x->long_writes.mu);
-    if (rc) return rc;
-    if (busy) await_progress(v->e, UINT64_MAX);
-  }
-  return rc ? rc : await_applied(v, needed);
+  return lock_set_covers(&v->worker->locks, lock) ? DW_OK : take_lock(v, lock, logged_key);
 }
 
-/* This also locks the keys that the work has written without reading them, so the leader has no operation to check. */
+/* The leader then has no operation to check. */
 static int lock_written_keys(struct write_view *v) {
   const dw_batch *out = v->out;
   struct wal_op op;
@@ -81,9 +93,14 @@ static int lock_written_keys(struct write_view *v) {
   for (size_t at = out->ext_bytes; rc == DW_OK && body_next_op(out->body.data, out->body.len, &at, &op) == DW_OK;) {
     if (!ns_is_database(op.key[0])) continue;
     const struct key_lock lock = key_lock_of_op(&op);
-    rc = long_write_lock(v, &lock, NULL);
+    rc = take_lock(v, &lock, NULL);
   }
   return rc;
+}
+
+void long_write_note_deadline(struct write_view *v, uint64_t deadline_ms) {
+  uint64_t *first = &v->worker->first_deadline_ms;
+  if (deadline_ms && (!*first || deadline_ms < *first)) *first = deadline_ms;
 }
 
 void long_write_work(dw_engine *e, struct long_write *w) {
@@ -144,11 +161,15 @@ static void staged(void *staging, int rc, dw_lsn lsn) {
   engine_unlock(e);
 }
 
-/* A blocking write could make this thread the log leader, which would run other scripts inside this one. */
+/* A blocking write could make this thread the log leader, which would run other scripts inside this one. The write has
+ * a stream of its own, so that it does not wait behind one that another job has left on this thread. */
 int write_view_stage(struct write_view *v, const dw_batch *batch) {
   struct staging s = {.e = v->e, .batch = batch};
+  struct write_stream stream = {0};
+  write_source_of_thread.stream = &stream;
   const int rc = conditional_write_async(v->e, &v->worker->options, NULL,
                                          &(struct conditional_write){decide_staged, &s}, false, staged, &s);
+  write_source_of_thread.stream = NULL;
   if (rc) return rc;
   engine_lock(v->e);
   while (!s.answered) pipeline_wait_moved(v->e, UINT64_MAX);

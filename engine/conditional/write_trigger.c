@@ -14,26 +14,17 @@ static bool has_key(const dw_engine *e, const void *key, size_t klen) {
   return t->in_use && t->ops->has_key(e, key, klen);
 }
 
-static void begin_reading(const struct write_view *v) {
-  if (v->worker) pthread_mutex_lock(&v->e->conditional_writes->long_writes.mu);
-}
-
-static void end_reading(const struct write_view *v) {
-  if (v->worker) pthread_mutex_unlock(&v->e->conditional_writes->long_writes.mu);
-}
-
 bool write_view_has_trigger(struct write_view *v, const void *key, size_t klen) {
-  begin_reading(v);
-  const bool has = has_key(v->e, key, klen);
-  end_reading(v);
+  if (!v->worker) return has_key(v->e, key, klen);
+  const bool has = long_write_begin_reading(v) && has_key(v->e, key, klen);
+  long_write_end_reading(v);
   return has;
 }
 
 int write_view_check_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
-  begin_reading(v);
-  const int rc =
-      has_key(v->e, key, klen) ? engine_write_trigger(v->e)->ops->check_increment(v, key, klen, is_fraction) : DW_OK;
-  end_reading(v);
+  const bool has = (!v->worker || long_write_begin_reading(v)) && has_key(v->e, key, klen);
+  const int rc = has ? engine_write_trigger(v->e)->ops->check_increment(v, key, klen, is_fraction) : DW_OK;
+  if (v->worker) long_write_end_reading(v);
   return rc;
 }
 

@@ -43,13 +43,15 @@ struct seeing {
   write_view_value_fn see;
   void *arg;
   bool any_type;
+  uint64_t deadline_ms; /* of the value that was found */
 };
 
 static int see_stored(void *arg, const char *val, size_t n) {
-  const struct seeing *s = arg;
+  struct seeing *s = arg;
   struct value_head head = {0};
   const size_t skip = value_tagged(s->tag, val, n) ? value_head_get(s->tag, val, n, &head) : 0;
   if (deadline_passed(head.deadline_ms, s->now_ms)) return DW_NOT_FOUND;
+  s->deadline_ms = head.deadline_ms;
   if (head.type && !s->any_type) return value_wrong_type(head.type);
   return s->see(s->arg, &head, val + skip, n - skip);
 }
@@ -107,9 +109,12 @@ static int look_on_worker(struct write_view *v, const uint8_t *key, size_t klen,
   if (ns_is_database(key[0]))
     rc = long_write_lock(v, &(struct key_lock){.ns = key[0], .key = {key + 1, klen - 1}}, key);
   else if (key[0] != NS_ELEMENTS && key[0] != NS_DEADLINES)
-    rc = dw_fail(DW_INVALID, "nothing was done: a long write cannot read the namespace %u", key[0]);
+    rc = dw_fail(DW_INVALID, "nothing was done: this command takes too long to be used together with the others");
   if (rc == DW_OK) rc = find_own_write(v, key, klen, &c);
-  return rc ? rc : c ? see_change(v->own_writes, c, s) : look_in_store(v, key, klen, s);
+  if (rc || c) return rc ? rc : see_change(v->own_writes, c, s);
+  rc = look_in_store(v, key, klen, s);
+  long_write_note_deadline(v, s->deadline_ms);
+  return rc;
 }
 
 static int look(struct write_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
@@ -143,6 +148,7 @@ static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, s
   struct read_key k;
   s->tag = write_view_tag(v);
   s->now_ms = write_view_now_ms(v);
+  if (ns != NS_ELEMENTS && !ns_is_database(ns) && v->budget.state == BUDGET_RUNNING) v->budget.state = BUDGET_NONE;
   int rc = write_view_step(v);
   if (rc || (rc = read_key(&k, ns, key, klen))) return rc;
   rc = lock_read(v, 0, ns, key, klen);

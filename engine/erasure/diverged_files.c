@@ -3,6 +3,8 @@
  * transaction. A placeholder keeps its LSN. */
 #include <string.h>
 
+#include "engine/collections/changes.h"
+#include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/encryption/encryption.h"
@@ -12,6 +14,7 @@
 #include "engine/role/diverged.h"
 #include "engine/role/diverged_rewrite.h"
 #include "engine/txn/token_internal.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 #include "wal/crypto/block_cipher.h"
 
@@ -27,6 +30,8 @@ struct rewrite {
   struct data_age age;                  /* of the current block */
   bool erased;                          /* the current commit must go */
   struct buf scratch, payload;
+  struct buf unfinished; /* the ids of the staged results whose last commit the current file lacks */
+  uint64_t tag;          /* while those are collected */
   struct block_encryptor encryptor;
   int rc; /* of the file that stopped the listing */
 };
@@ -38,6 +43,61 @@ static int check_key(void *arg, struct slice key) {
   w->erased |= verdict == DATA_ERASED;
   return rc;
 }
+
+/* ---- staged results that never got their key ------------------------------------------------------- */
+
+struct stored_id {
+  uint8_t bytes[COLLECTION_ID_BYTES]; /* padded with zeros, which is unambiguous because no id is a prefix of another */
+};
+
+/* Sets *id, and returns its offset in w->unfinished, or the length of that. */
+static size_t find_unfinished(const struct rewrite *w, const uint8_t *bytes, size_t n, struct stored_id *id) {
+  size_t at = 0;
+  *id = (struct stored_id){{0}};
+  memcpy(id->bytes, bytes, least(n, sizeof id->bytes));
+  while (at < w->unfinished.len && memcmp(w->unfinished.data + at, id, sizeof *id) != 0) at += sizeof *id;
+  return at;
+}
+
+static int note_change(struct rewrite *w, const struct change *c) {
+  struct stored_id id;
+  if (c->kind == CHANGE_INTERNAL && c->op.type == OP_PUT && c->op.key[0] == NS_OWNERS)
+    return find_unfinished(w, c->op.key + 1, c->op.klen - 1, &id) < w->unfinished.len
+               ? DW_OK
+               : buf_append(&w->unfinished, &id, sizeof id);
+  if (c->kind != CHANGE_COLLECTION) return DW_OK;
+  const size_t at = find_unfinished(w, c->metadata.id, c->metadata.id_n, &id);
+  return at < w->unfinished.len ? buf_splice(&w->unfinished, at, sizeof id, NULL, 0) : DW_OK;
+}
+
+/* A commit that cannot be decoded is still checked for its keys later. */
+static int note_unfinished(void *arg, struct wal_block **block, bool *replaced) {
+  struct rewrite *w = arg;
+  struct wal_commit commit;
+  struct change c;
+  const uint8_t *raw = NULL;
+  size_t n = 0;
+  *replaced = false;
+  int rc = (*block)->h.kind == BLOCK_COMMITS ? wal_block_raw(*block, &w->scratch, &raw, &n) : DW_OK;
+  for (size_t at = 0; rc == DW_OK && at < n && (rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK;) {
+    struct change_reader reader = changes_begin(w->tag, commit.body, commit.body_bytes);
+    while (rc == DW_OK && changes_next(&reader, &c) == DW_OK) rc = note_change(w, &c);
+    w->tag = reader.tag;
+  }
+  return rc;
+}
+
+/* Such a part may be the copy of any key, and nothing can be replayed from it. */
+static int check_unfinished(struct rewrite *w, const struct wal_commit *commit) {
+  struct stored_id id;
+  struct wal_op op;
+  if (w->erased || body_next_op(commit->body, commit->body_bytes, &(size_t){0}, &op) || op.key[0] != NS_OWNERS ||
+      find_unfinished(w, op.key + 1, op.klen - 1, &id) == w->unfinished.len)
+    return DW_OK;
+  return erasure_filter_system_op(w->filter, &op, w->age, &w->erased);
+}
+
+/* ---- rewriting ------------------------------------------------------------------------------------- */
 
 /* The cleanup of deleted collections logs their fields and members, but not their keys. A replay ignores it. */
 static int check_cleanup(struct rewrite *w, const struct wal_commit *commit) {
@@ -71,6 +131,7 @@ static int filter_commit(struct rewrite *w, const struct wal_commit *commit, str
   const size_t body_at = w->payload.len + (size_t)(commit->body - bytes.data);
   w->erased = false;
   int rc = check_cleanup(w, commit);
+  if (rc == DW_OK) rc = check_unfinished(w, commit);
   if (rc == DW_OK) rc = erasure_each_key_of(commit, check_key, w);
   if (rc) return rc;
   *changed |= w->erased;
@@ -114,7 +175,10 @@ static int erase_in_file(void *arg, const char *name, int header_rc, const struc
   struct rewrite *w = arg;
   w->header = header;
   bool changed = false;
-  const int rc = header_rc ? header_rc : diverged_rewrite(w->e, name, filter_block, w, &changed);
+  w->unfinished.len = 0;
+  w->tag = header_rc ? 0 : header->value_tag;
+  int rc = header_rc ? header_rc : diverged_rewrite(w->e, name, note_unfinished, w, &changed);
+  if (rc == DW_OK) rc = diverged_rewrite(w->e, name, filter_block, w, &changed);
   if (rc == DW_OK && changed)
     engine_log(w->e, DW_LOG_WARN, "erasure: removed the commits that name erased keys from " DIVERGED_DIR "/%s", name);
   return w->rc = rc ? dw_fail_prefix(rc, "cannot erase in " DIVERGED_DIR "/%s", name) : DW_OK;
@@ -130,5 +194,6 @@ int diverged_files_erase(dw_engine *e) {
   cipher_free(w.encryptor.cipher);
   buf_free(&w.scratch);
   buf_free(&w.payload);
+  buf_free(&w.unfinished);
   return rc;
 }

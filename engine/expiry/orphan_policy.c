@@ -35,6 +35,7 @@ uint64_t orphan_begin_step(struct orphan_plan *p, dw_lsn applied, uint64_t put) 
 void orphan_end_step(struct orphan_plan *p, const struct orphan_step *s, uint64_t now_ns) {
   const uint64_t wasted = s->checked > s->deleted ? s->checked - s->deleted : !s->deleted;
   const uint64_t rest = s->disk_full ? 0 : REST_TIMES * s->took_ns / greatest(s->checked + s->deleted, 1) * wasted;
+  if (s->skipped) p->pass_lsn = 0;
   p->in_pass = !s->ends_pass;
   p->deleting = p->in_pass && s->deleted;
   p->again_ns = now_ns + least(rest, REST_MAX_NS) + (s->ends_pass ? PASS_PAUSE_NS : 0);

@@ -28,6 +28,7 @@ struct orphan_step {
   uint64_t checked, deleted; /* the work spent on owners, and on the records of orphans */
   uint64_t took_ns;          /* the duration of the scan */
   bool ends_pass;
+  bool skipped; /* an owner, which needs another pass even if nothing is written */
   bool disk_full;
 };
 

@@ -98,9 +98,12 @@ static int visit_owner(struct scan *s, const char *owner, size_t n) {
     return DW_OK;
   }
   o->step.checked += ORPHAN_CHECK_WORK;
-  if (collection_may_be_unfinished(s->id, s->unfinished_bound, &(dw_lsn){0})) return DW_OK;
   int rc = s->snap->ops->snap_look(s->snap, owner + skip, n - skip, see_key, s);
   if (rc != DW_NOT_FOUND) return rc;
+  if (collection_may_be_unfinished(s->id, s->unfinished_bound, &(dw_lsn){0})) {
+    o->step.skipped = true;
+    return DW_OK;
+  }
   rc = delete_records(s);
   if (rc || o->to.id_n) return rc;
   o->owners_deleted++;

@@ -99,16 +99,20 @@ enum growth { ADDS_NOTHING, ADDS_PROMISED_DATA, ADDS_DATA };
 
 /* Puts into the engine's own namespaces do not count: they are small, and deletes need some of them, such as an
  * idempotency token or the upgrade to format 2. Puts of elements are judged by the put of their collection's key, which
- * is in the same commit. A write that takes locks counts, because it promises that its commit will be accepted. */
+ * is in the same commit unless they are staged. A write that takes locks counts, because it promises that its commit
+ * will be accepted. */
 static enum growth growth_of_commit(dw_engine *e, const struct wal_commit *c) {
   enum growth growth = ADDS_NOTHING;
+  bool puts_owner = false, has_key = false;
   struct wal_op op;
   for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
     if (engine_key_locks(e)->owner->holds_writes(&op))
       return op.type == OP_PUT ? ADDS_DATA : growth ? ADDS_PROMISED_DATA : ADDS_NOTHING;
     if (!growth && op_adds_data(engine_value_tag(e), &op)) growth = ADDS_DATA;
+    puts_owner |= op.type == OP_PUT && op.key[0] == NS_OWNERS;
+    has_key |= ns_is_database(op.key[0]);
   }
-  return growth;
+  return puts_owner && !has_key ? ADDS_DATA : growth;
 }
 
 /* A block that cannot be read counts as data. */

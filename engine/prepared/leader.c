@@ -172,6 +172,7 @@ static int init(dw_engine *e) {
                                           .load = load_locks,
                                           .note_read = prepare_note_read,
                                           .take = prepare_take,
+                                          .may_await = prepare_may_await,
                                           .store = prepare_store,
                                           .note_logged = note_logged,
                                           .holds_writes = holds_writes,

@@ -44,6 +44,7 @@ int prepared_record_put(dw_batch *out, const dw_token *id, const struct prepared
 
 /* For struct lock_owner. */
 int prepare_note_read(struct write_view *, const struct key_lock *);
+int prepare_may_await(struct write_view *, const dw_token *holder);
 int prepare_take(struct write_view *, struct slice own, const dw_batch *out);
 int prepare_store(struct write_view *, uint32_t user, struct write_policy, dw_batch *out);
 /* Gives any step the cluster's strongest protection, or with DW_PREPARED_ACCEPT_RISK the best that is available. */

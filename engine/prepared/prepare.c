@@ -97,6 +97,14 @@ static int note_writes(struct write_view *v, struct slice operations) {
 }
 
 /* A prepare waits only for earlier ids. So transactions cannot wait for each other in a cycle, even across clusters. */
+int prepare_may_await(struct write_view *v, const dw_token *holder) {
+  if (memcmp(holder, &state_of(v)->id, sizeof *holder) <= 0) return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "nothing was prepared: a key is locked by the prepared transaction %s, which began later; abort, "
+                 "and try again with a new id",
+                 prepared_id_text(holder).text);
+}
+
 static int check_locks(struct write_view *v, struct slice locks) {
   const struct lock_table *t = &state_of(v)->locks->table;
   const dw_token *awaited = NULL;
@@ -104,14 +112,10 @@ static int check_locks(struct write_view *v, struct slice locks) {
   if (locks.n > DW_MAX_PREPARED_BYTES) return too_large("bytes of locked keys", DW_MAX_PREPARED_BYTES);
   for (struct key_lock l; key_lock_next(&locks, &l);) {
     if (l.flags & LOCK_RANGE && ++ranges > DW_MAX_PREPARED_RANGES) return too_large("ranges", DW_MAX_PREPARED_RANGES);
-    const int rc = write_view_await_long_write(v, &l);
+    int rc = write_view_await_long_write(v, &l);
     if (rc) return rc;
     const dw_token *holder = lock_table_conflict(t, &l);
-    if (holder && memcmp(holder, &state_of(v)->id, sizeof *holder) > 0)
-      return dw_fail(DW_CONFLICT,
-                     "nothing was prepared: a key is locked by the prepared transaction %s, which began later; abort, "
-                     "and try again with a new id",
-                     prepared_id_text(holder).text);
+    if (holder && (rc = prepare_may_await(v, holder))) return rc;
     if (holder) awaited = holder;
   }
   if (t->holder_count >= DW_MAX_PREPARED || t->bytes >= MAX_TABLE_BYTES || t->range_count + ranges > MAX_TABLE_RANGES)

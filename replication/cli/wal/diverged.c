@@ -204,7 +204,8 @@ cli_table cli_diverged = {
    FLAGS(SWITCH("--values", flag.values, "print keys and values in full, not just their first 64 bytes"))},
   {"diverged", "replay", "FILE --to HOST:PORT", 2, 2, run_replay, CLI_DIALS, "apply a DIR/diverged file to the primary",
    "Applies the writes that are saved in a file in DIR/diverged to a primary. Only the last operation on each key is "
-   "applied. For each key, the command reports whether the primary lacked it, had the same value or had another.",
+   "applied. For each key, the command reports whether the primary lacked it, had the same value or had another. "
+   "A second replay repeats increments and list elements, so continue an interrupted one with --resume.",
    FLAGS(OPTION("--to", "HOST:PORT", flag.replay.to, "the primary's --resp port"),
          SWITCH("--dry-run", flag.replay.dry_run, "report what would be written, but write nothing"),
          SWITCH("--only-missing", flag.replay.only_missing, "write only keys that do not exist on the primary"),

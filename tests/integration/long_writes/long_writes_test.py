@@ -141,6 +141,47 @@ def long_writes_and_prepared_transactions_wait_for_each_other(node):
         kill(node, script)
 
 
+def a_pipelined_commit_waits_for_its_long_prepare(node):
+    txn = node.start().pipeline("SET k 1 EX 1000", "DW.TOKEN")[1]
+    node.pipeline("MULTI", ("EVAL", f"{SPIN} return redis.call('INCR', 'k')", 0), ("DW.PREPARE", txn, "ACCEPTRISK"), ("DW.COMMIT", txn))
+    assert node.call("GET", "k") == "2"
+
+
+def a_long_prepare_does_not_wait_for_a_later_one(node):
+    earlier, later = sorted(node.start().pipeline("DW.TOKEN", "DW.TOKEN"))
+    node.pipeline("MULTI", "GET shared", "SET k 1", ("DW.PREPARE", later, "ACCEPTRISK"))
+    for key, result in (("k", "began later"), ("shared", "[None]")):
+        with node.connect() as client:
+            client.pipeline("MULTI", ("EVAL", f"{SPIN} return redis.call('GET', '{key}')", 0))
+            says(str(client.ask("DW.PREPARE", earlier if key == "k" else node.call("DW.TOKEN"), "ACCEPTRISK")), result)
+
+
+def a_key_that_expires_meanwhile_is_not_renewed(node):
+    """The loops take several times as long as the key lives."""
+    renew = f"local held = redis.call('GET', 'lease') {SPIN * 20} return held and redis.call('PERSIST', 'lease')"
+    with node.start().connect() as client:
+        client.send("SET lease me PX 20", ("EVAL", renew, 0))
+        assert (client.reply(), client.reply(), node.call("GET", "lease")) == ("OK", None, None)
+
+
+def tokens_are_recorded_however_long_that_takes(node):
+    tokens = node.start().pipeline(*["DW.TOKEN"] * 1000)
+    node.call("DW.REPLAYED", *tokens[::2])
+    assert node.restart().call("DW.REPLAYED", *tokens) == 500
+
+
+def a_part_in_doubt_follows_the_default_mode(primary, follower):
+    primary.start("--mode", "sync", "--ack-timeout", "60s")
+    follower.start("--primary", primary.listen)
+    primary.await_followers(1)
+    fill(primary).call("CONFIG", "SET", "ack-timeout", "300ms")
+    follower.freeze()
+    says(primary.ask("COPY", "large", "copy"), "nothing was written")
+    primary.call("CONFIG", "SET", "mode", "async", "ack-timeout", "60s")
+    assert primary.pipeline("SET other 1", "EXISTS copy") == ["OK", 0]
+    follower.kill()
+
+
 def a_long_script_increments_a_linked_counter(here, there):
     start_named(here, there)
     for node in (here, there):
@@ -201,12 +242,11 @@ def an_erasure_removes_an_abandoned_result(node):
     markers = Markers()
     node.start().redis.hset("source", mapping={**FIELDS, "a": markers["secret"]})
     with lock(node, "redis.call('GET', 'unrelated')") as script:
-        says(node.ask("EVAL", "redis.call('COPY', 'source', 'customer') redis.call('SET', '', 1)", 0), "key")
-        erasure = erase(node, "customer")
+        says(node.ask("EVAL", "redis.call('COPY', 'source', 'target') redis.call('SET', '', 1)", 0), "key")
+        erasure = erase(node, "source")
         await_("the wait", lambda: "a long command" in dabbawal("erasure", "status", node.resp, erasure))
         kill(node, script)
-    erase(node, "source")
-    await_complete(node, 2)
+    await_complete(node)
     assert not markers.find(node.dir)
 
 
@@ -225,6 +265,22 @@ def a_result_in_a_diverged_file_can_be_replayed_and_erased(old, new):
     assert not markers.find(pathlib.Path(old.dir, "diverged"))
 
 
+def an_erasure_removes_only_an_abandoned_result_from_a_diverged_file(old, new):
+    markers = Markers()
+
+    def write(node):
+        fill(node).redis.hset("customer", mapping={"a": markers["secret"], **FIELDS})
+        says(node.ask("EVAL", "redis.call('COPY', 'customer', 'target') redis.call('SET', '', 1)", 0), "key")
+        node.call("COPY", "large", "finished")
+
+    file = diverge(old, new, write)
+    erase(new, "customer")
+    await_complete(new)
+    assert not markers.find(file.parent)
+    dabbawal("diverged", "replay", file, "--to", new.resp)
+    assert has_all_fields(new, "finished")
+
+
 def pipelined_pops_share_a_commit(node):
     elements = [f"{i:03}\r\n-NOT an error" for i in range(100)]
     node.start().pipeline(("RPUSH", "l", *elements), ("SADD", "s", *elements), ("ZADD", "z", *(w for e in elements for w in (0, e))))
@@ -232,7 +288,7 @@ def pipelined_pops_share_a_commit(node):
         before = node.status()["commit_lsn"]
         *popped, one_more, two_more = node.pipeline(*[pop.split()] * 102)
         assert (sorted if pop == "SPOP s" else list)(map(as_element, popped)) == elements and not one_more and not two_more
-        assert node.status()["commit_lsn"] < before + 10
+        assert node.status()["commit_lsn"] < before + 20
     assert node.call("DBSIZE") == 0 == info(node, "total_error_replies")
 
 
@@ -241,4 +297,7 @@ play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_it
      long_writes_and_prepared_transactions_wait_for_each_other, a_long_script_increments_a_linked_counter,
      a_switchover_ends_a_script_without_effect, large_results_are_whole_on_followers_and_in_the_feed,
      the_cleanup_spares_an_unfinished_result_until_it_is_abandoned, an_erasure_removes_an_abandoned_result,
-     a_result_in_a_diverged_file_can_be_replayed_and_erased, pipelined_pops_share_a_commit)
+     a_result_in_a_diverged_file_can_be_replayed_and_erased, pipelined_pops_share_a_commit,
+     a_pipelined_commit_waits_for_its_long_prepare, a_long_prepare_does_not_wait_for_a_later_one, a_key_that_expires_meanwhile_is_not_renewed,
+     tokens_are_recorded_however_long_that_takes, a_part_in_doubt_follows_the_default_mode,
+     an_erasure_removes_only_an_abandoned_result_from_a_diverged_file)

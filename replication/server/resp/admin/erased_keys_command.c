@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "engine/conditional/long_write.h"
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/interface/filter.h"
 #include "engine/erasure/recent.h"
@@ -95,7 +94,6 @@ static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
   if (e->script) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
   e->needs_log_order = !e->log;
   if (!e->log) return dw_fail(DW_INVALID, "DW.UNLESSERASED must run in log order");
-  write_view_stay_in_leader(e->log);
   (void)parse_mark(cmd, &mark);
   for (size_t i = keys.first; verdict == NOT_ERASED_SINCE && i < keys.end; i = key_next(keys, i)) {
     const int rc = recent_erasures_check(e->log, mark, (struct slice){cmd->argv[i], cmd->argl[i]}, &verdict);

@@ -35,7 +35,7 @@ int list_pop_many(struct key_command *e, struct collection *c, enum list_end end
   return rc ? rc : pop_array(e, c, end, count);
 }
 
-static int pop_counted(struct key_command *e, const struct cmd *cmd, struct collection *c) {
+static int pop_from(struct key_command *e, const struct cmd *cmd, struct collection *c) {
   const enum list_end end = cmd_is(cmd, 0, "lpop") ? LIST_LEFT : LIST_RIGHT;
   long long count = 0;
   const bool counted = cmd->argc == 3 && cmd_int(cmd, 2, &count);
@@ -44,7 +44,7 @@ static int pop_counted(struct key_command *e, const struct cmd *cmd, struct coll
 }
 
 static int pop(struct key_command *e, const struct cmd *cmd) {
-  if (cmd->argc <= 3) return key_pop_elements(e, cmd, VALUE_LIST, pop_counted);
+  if (cmd->argc <= 3) return key_pop_elements(e, cmd, VALUE_LIST, pop_from);
   return resp_error(e->reply, "ERR wrong number of arguments for '%s' command",
                     cmd_is(cmd, 0, "lpop") ? "lpop" : "rpop");
 }
@@ -82,8 +82,8 @@ static int rpoplpush(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("lpop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, pop, ONE_KEY, "list", "key [count]", "Removes and returns the first elements of a list.", SAME),
-    COMMAND("rpop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, pop, ONE_KEY, "list", "key [count]", "Removes and returns the last elements of a list.", SAME),
+    COMMAND("lpop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_pop, pop, ONE_KEY, "list", "key [count]", "Removes and returns the first elements of a list.", SAME),
+    COMMAND("rpop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_pop, pop, ONE_KEY, "list", "key [count]", "Removes and returns the last elements of a list.", SAME),
     COMMAND("lmove", 5, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, lmove, TWO_KEYS, "list", "source destination LEFT|RIGHT LEFT|RIGHT", "Moves an element from one end of a list to one end of another, and returns it.", SAME),
     COMMAND("rpoplpush", 3, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, rpoplpush, TWO_KEYS, "list", "source destination", "Moves the last element of a list to the start of another, and returns it.", SAME),
 };

@@ -44,7 +44,7 @@ static int pop_members(struct key_command *e, struct collection *c, uint64_t n) 
   return rc || !n ? rc : key_save(e, c, DID_SPOP);
 }
 
-static int pop_counted(struct key_command *e, const struct cmd *cmd, struct collection *c) {
+static int pop_from(struct key_command *e, const struct cmd *cmd, struct collection *c) {
   long long count = 1;
   const bool counted = cmd->argc == 3 && cmd_int(cmd, 2, &count);
   const uint64_t n = (uint64_t)count < c->count ? (uint64_t)count : c->count;
@@ -53,7 +53,7 @@ static int pop_counted(struct key_command *e, const struct cmd *cmd, struct coll
 }
 
 static int spop(struct key_command *e, const struct cmd *cmd) {
-  return cmd->argc > 3 ? resp_error(e->reply, SYNTAX_ERROR) : key_pop_elements(e, cmd, VALUE_SET, pop_counted);
+  return cmd->argc > 3 ? resp_error(e->reply, SYNTAX_ERROR) : key_pop_elements(e, cmd, VALUE_SET, pop_from);
 }
 
 /* ---- intersection, union and difference ------------------------------------------------------------ */
@@ -178,7 +178,7 @@ static int sintercard(struct key_command *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("sadd", -3, CMD_CHANGES, PERM_WRITE, run_mergeable_write, sadd, ONE_KEY, "set", "key member [member ...]", "Adds members to a set, and returns how many of them are new.", SAME),
     COMMAND("smove", 4, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, smove, TWO_KEYS, "set", "source destination member", "Moves a member from one set to another.", SAME),
-    COMMAND("spop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, spop, ONE_KEY, "set", "key [count]", "Removes and returns random members of a set.", SAME),
+    COMMAND("spop", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_pop, spop, ONE_KEY, "set", "key [count]", "Removes and returns random members of a set.", SAME),
     COMMAND("sinter", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members that are in all of the sets.", SAME),
     COMMAND("sintercard", -3, CMD_READ, PERM_READ, run_read_command, sintercard, KEYS_FOUND_BY(keys_counted_at_1), "set", "numkeys key [key ...] [LIMIT limit]", "Counts the members that are in all of the sets, up to the limit.", SAME),
     COMMAND("sunion", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members that are in any of the sets.", "The result must be small enough for SUNIONSTORE."),

@@ -163,14 +163,14 @@ int zset_pop_many(struct key_command *e, struct collection *c, bool highest, uin
   return rc ? rc : pop_array(e, c, highest, count, NESTED_SCORES);
 }
 
-static int pop_counted(struct key_command *e, const struct cmd *cmd, struct collection *c) {
+static int pop_from(struct key_command *e, const struct cmd *cmd, struct collection *c) {
   long long count = 1;
   const bool counted = cmd->argc == 3 && cmd_int(cmd, 2, &count);
   return pop_array(e, c, cmd_is(cmd, 0, "zpopmax"), (uint64_t)count, counted ? with_scores(e) : FLAT_SCORES);
 }
 
 static int zpop(struct key_command *e, const struct cmd *cmd) {
-  return cmd->argc > 3 ? resp_error(e->reply, SYNTAX_ERROR) : key_pop_elements(e, cmd, VALUE_ZSET, pop_counted);
+  return cmd->argc > 3 ? resp_error(e->reply, SYNTAX_ERROR) : key_pop_elements(e, cmd, VALUE_ZSET, pop_from);
 }
 
 #define GROUP "sorted-set"
@@ -185,8 +185,8 @@ static struct cmd_spec specs[] = {
     COMMAND("zmscore", -3, CMD_READ, PERM_READ, run_read_command, zmscore, ONE_KEY, GROUP, "key member [member ...]", "Returns the score of each of the members of a sorted set, or nil.", SAME),
     COMMAND("zrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The lowest score has rank 0.", SAME),
     COMMAND("zrevrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The highest score has rank 0.", SAME),
-    COMMAND("zpopmin", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the lowest scores from a sorted set, and returns them with their scores.", SAME),
-    COMMAND("zpopmax", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_write, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the highest scores from a sorted set, and returns them with their scores.", SAME),
+    COMMAND("zpopmin", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_pop, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the lowest scores from a sorted set, and returns them with their scores.", SAME),
+    COMMAND("zpopmax", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_pop, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the highest scores from a sorted set, and returns them with their scores.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(zset_commands, specs);

@@ -8,8 +8,9 @@
 /* Runs the command's key_command_fn in log order and commits its writes. */
 enum handled run_write_command(struct conn *, const struct cmd *);
 /* Like run_write_command, but also runs the same commands for the same key that follow in the pipeline, in the same
- * commit (merged_writes.h). The command's first argument must be its only key, and its reply must hold no user data. */
+ * commit (merged_writes.h). The command's first argument must be its only key. */
 enum handled run_mergeable_write(struct conn *, const struct cmd *);
+enum handled run_mergeable_pop(struct conn *, const struct cmd *); /* the same for a pop, unless it has a count */
 /* Runs a read-only key_command_fn at one consistent point. Only the first argument is loaded in advance if it
  * is not in memory; a worker runs the command if another key is not. */
 enum handled run_read_command(struct conn *, const struct cmd *);

@@ -344,10 +344,13 @@ enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
+#define MERGED_WRITES_MAX 1024u
+#define MERGED_POPS_MAX 16u /* the size of a pop's changes is unknown, and those of this many always fit into a commit */
+
+static enum handled run_merged(struct conn *c, const struct cmd *cmd, uint32_t most) {
   if (c->current.large_command) return large_command_run(c, cmd);
   if (format_upgrade_need(c, cmd)) return format_upgrade_await(c, UPGRADE_REQUIRED);
-  struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd); /* a rate limit counts each command */
+  struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd, most); /* a rate limit counts each command */
   if (!j) return run_write_command(c, cmd);
   const bool large = large_command_needed(c, cmd);
   if (large ? admission_overload_waits(c, cmd) : cold_keys_before(c, cmd) || !admission_request(c, cmd)) {
@@ -357,6 +360,14 @@ enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
   if (large) return large_job_run(c, j, 1, true);
   write_job(c, j, cmd, j->bytes.len);
   return HANDLED;
+}
+
+enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
+  return run_merged(c, cmd, MERGED_WRITES_MAX);
+}
+
+enum handled run_mergeable_pop(struct conn *c, const struct cmd *cmd) {
+  return cmd->argc == 2 ? run_merged(c, cmd, MERGED_POPS_MAX) : run_write_command(c, cmd);
 }
 
 void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t bytes) {

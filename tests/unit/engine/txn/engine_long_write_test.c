@@ -5,8 +5,10 @@
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/log_step.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write.h"
+#include "engine/maintenance/disk_reserve.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
@@ -212,6 +214,20 @@ START_TEST(it_ends_without_effect_when_the_engine_stops) {
 }
 END_TEST
 
+START_TEST(a_full_disk_refuses_a_staged_part) {
+  dw_batch b = {0};
+  struct wal_block *block;
+  OK(batch_put_in(&b, NS_OWNERS, "id", 2, "\1k", 2));
+  OK(batch_put_in(&b, NS_ELEMENTS, "idef", 4, "v", 1));
+  OK(log_build(
+      e, &(struct write_request){.body = b.body.data, .body_bytes = (uint32_t)b.body.len, .ops = b.ops, .kind = b.kind},
+      1, &block));
+  ck_assert_int_eq(reserve_admit(e, &block, 1), DW_NO_SPACE);
+  wal_block_unref(block);
+  buf_free(&b.body);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("engine_long_write");
   TCase *t = tcase_create("long_write");
@@ -223,6 +239,7 @@ int main(void) {
   tcase_add_test(t, it_reads_a_write_that_was_not_applied_at_its_start);
   tcase_add_test(t, a_range_delete_waits_only_if_it_covers_a_key);
   tcase_add_loop_test(t, it_ends_without_effect_when_the_engine_stops, 0, 2);
+  tcase_add_test(t, a_full_disk_refuses_a_staged_part);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -79,7 +79,7 @@ static int end_reply(struct pending_write *p, int rc) {
 static int run_key_command(struct pending_write *p, struct key_command *e) {
   e->proto = p->proto;
   e->reply = &p->reply;
-  const int rc = (e->log ? job_run_movable : job_run)(p->job, e);
+  const int rc = (e->log && (p->job->array || p->spec->flags & CMD_SCRIPT) ? job_run_movable : job_run)(p->job, e);
   p->ordered.looks = e->looks;
   p->ordered.hits = e->hits;
   key_command_end(e);

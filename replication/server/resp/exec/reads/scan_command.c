@@ -117,7 +117,7 @@ enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
 
 /* ---- in a transaction or script ---- */
 
-#define JOB_KEYS_MAX 1000000 /* other writers may be waiting for the job */
+#define JOB_KEYS_MAX 1000000 /* the database's writers may be waiting for the job */
 #define LEADER_KEYS_MAX 4096 /* a job that examines more moves to a worker */
 
 static int walk_and_reply(struct key_command *e, struct reading *r) {

@@ -12,8 +12,6 @@
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
 
-#define MERGED_MAX 1024u /* commands in one job */
-
 /* The bytes of a command in the input, up to the end of its key. Commands that begin with the same bytes have the same
  * name, key and number of arguments. */
 struct command_prefix {
@@ -50,11 +48,7 @@ static struct job *build_job(struct resp_parser *parser, struct command_prefix f
   return NULL;
 }
 
-static bool is_pop(const struct cmd_spec *spec) {
-  return spec->arity == -2; /* the commands that add need more than a key */
-}
-
-struct job *merged_job_create(const struct conn *c, const struct cmd *cmd) {
+struct job *merged_job_create(const struct conn *c, const struct cmd *cmd, uint32_t most) {
   const uint8_t *data = c->input.buf.data + c->input.used;
   const size_t received = c->input.buf.len - c->input.used, n = received < LARGE_COMMAND ? received : LARGE_COMMAND;
   size_t bytes = c->input.parsed_bytes;
@@ -64,14 +58,13 @@ struct job *merged_job_create(const struct conn *c, const struct cmd *cmd) {
   if (events_are_on(c->s->opt.keyspace_events)) return NULL; /* each command must have its own event */
   /* A blocked client must get the element of the first command, not the best one of all. */
   if (c->current.spec->flags & CMD_FORMAT_2 && key_waits_any_write(c->s->e)) return NULL;
-  if (cmd->argc > 2 && is_pop(c->current.spec)) return NULL; /* together they might exceed the size of a commit */
   if (*data != '*' || c->input.parser.argc != cmd->argc) return NULL;
   const struct command_prefix first = {data, (size_t)(cmd->argv[1] - data) + cmd->argl[1]};
   if (!has_prefix(data + bytes, n - bytes, first)) return NULL;
   struct resp_parser parser;
   uint32_t count = 1;
   resp_parser_init(&parser);
-  for (size_t used; count < MERGED_MAX && (used = parse_same_write(&parser, data + bytes, n - bytes, first)); count++)
+  for (size_t used; count < most && (used = parse_same_write(&parser, data + bytes, n - bytes, first)); count++)
     bytes += used;
   resp_parser_free(&parser); /* it may have stopped inside a command */
   if (count == 1) return NULL;

@@ -12,9 +12,9 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "wal/base/status.h"
 
-/* Returns a job with copies of the current command and of those that can be merged with it. Returns NULL if there are
- * none, or if memory runs out. The input is not consumed. */
-struct job *merged_job_create(const struct conn *, const struct cmd *);
+/* Returns a job with copies of the current command and of those that can be merged with it, up to `most`. Returns NULL
+ * if there are none, or if memory runs out. The input is not consumed. */
+struct job *merged_job_create(const struct conn *, const struct cmd *, uint32_t most);
 /* Consumes the input of the job's further commands and counts them as calls. Call it once, from the handler of the
  * first command, just before that returns HANDLED. */
 void merged_job_consume(struct conn *, const struct job *);
