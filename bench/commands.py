@@ -13,6 +13,7 @@ import os
 import pathlib
 import sys
 import time
+from collections.abc import Callable
 
 sys.path.insert(0, f"{os.path.dirname(os.path.abspath(__file__))}/../tests/support")
 from nodes import Client, Node, Refused
@@ -55,6 +56,23 @@ GROUPS = {"string", "bitmap", "generic", "hash", "set", "sorted-set", "list", "s
 RUNS = {True: 40, False: 1}  # in one measurement, by whether the cost is constant
 
 
+def name(index: int) -> str:
+    return f"e{index:08}"
+
+
+# For each key: the commands that add the elements with these indexes. The second argument is half of the final size.
+FILLERS: dict[str, Callable[[range, int], list[tuple[object, ...]]]] = {
+    "h": lambda part, _: [("HSET", "h", *(word for i in part for word in (name(i), "value")))],
+    "l": lambda part, _: [("RPUSH", "l", *map(name, part))],
+    "s": lambda part, _: [("SADD", "s", *map(name, part))],
+    "s2": lambda part, half: [("SADD", "s2", *(name(i + half) for i in part))],
+    "z": lambda part, _: [("ZADD", "z", *(word for i in part for word in (i, name(i))))],
+    "z2": lambda part, half: [("ZADD", "z2", *(word for i in part for word in (i + half, name(i + half))))],
+    "lex": lambda part, _: [("ZADD", "lex", *(word for i in part for word in (0, name(i))))],
+    "x": lambda part, _: [("XADD", "x", f"{i + 1}-1", "f", name(i)) for i in part],
+}
+
+
 @dataclasses.dataclass
 class Result:
     cpu_ms: float
@@ -88,20 +106,15 @@ class Server:
             if self.cpu_s() - before < 0.006:
                 return
 
-    def fill(self, n: int) -> None:
-        self.client.pipeline("FLUSHALL", ("SET", "string", bytes(100 * n)))
-        for first in range(0, n, 1000):
-            part = [(i, f"e{i:08}") for i in range(first, first + 1000)]
-            names, shifted = [name for _, name in part], [(i + n // 2, f"e{i + n // 2:08}") for i, _ in part]
-            self.client.pipeline(("HSET", "h", *(word for name in names for word in (name, "value"))), ("RPUSH", "l", *names),
-                                 ("SADD", "s", *names), ("SADD", "s2", *(name for _, name in shifted)),
-                                 ("ZADD", "z", *sum(part, ())), ("ZADD", "z2", *sum(shifted, ())),
-                                 ("ZADD", "lex", *(word for name in names for word in (0, name))),
-                                 *(("XADD", "x", f"{i + 1}-1", "f", name) for i, name in part))
-        self.client.call("XGROUP", "CREATE", "x", "g", 0)
+    def fill(self, n: int, keys: set[str]) -> None:
+        self.client.call("FLUSHALL")
+        for key in sorted(keys & set(FILLERS)):
+            for first in range(0, n, 1000):
+                self.client.pipeline(*FILLERS[key](range(first, first + 1000), n // 2))
+        self.client.pipeline(*[("SET", "string", bytes(100 * n))] * ("string" in keys), ("XGROUP", "CREATE", "x", "g", 0, "MKSTREAM"))
 
     def prepare(self, template: str, index: int) -> list[str]:
-        words = template.format(i=index, e=f"e{index:08}").split()
+        words = template.format(i=index, e=name(index)).split()
         for place, word in enumerate(words):
             if word.startswith("copy:"):
                 words[place] = f"copy{index}"
@@ -121,7 +134,7 @@ class Server:
     def walk(self, cases: dict[str, bool], n: int) -> dict[str, Result]:
         """A command that the server lacks has no result."""
         results = {}
-        self.fill(n)
+        self.fill(n, {word.removeprefix("copy:") for template in cases for word in template.split()})
         for template, is_constant in cases.items():
             with contextlib.suppress(Refused):
                 results[template] = self.measure(template, n, is_constant)
@@ -134,7 +147,7 @@ def cases_of(text: str, is_constant: bool) -> dict[str, bool]:
 
 def check_complete(client: Client, cases: dict[str, bool]) -> None:
     docs = client.call("COMMAND", "DOCS")
-    names = {name for name, doc in zip(docs[::2], docs[1::2], strict=True) if doc[doc.index("group") + 1] in GROUPS}
+    names = {command for command, doc in zip(docs[::2], docs[1::2], strict=True) if doc[doc.index("group") + 1] in GROUPS}
     if missing := names - {case.split()[0] for case in cases} - set(NOT_MEASURED):
         sys.exit(f"commands.py: these commands have no case: {sorted(missing)}")
 

@@ -281,8 +281,8 @@ int tree_seek(struct tree_cursor *t, struct collection *c, struct slice from, bo
     t->more = true;
     if ((rc = buf_splice(&t->bound, 0, t->bound.len, reverse ? &e.key : &next.key, 1))) return rc;
   }
-  e.at = t->leaf.len;
-  if (from.data || !reverse) (void)tree_find_in_leaf(&t->leaf, from, &e);
+  e.at = reverse ? t->leaf.len : 1;
+  if (from.data) (void)tree_find_in_leaf(&t->leaf, from, &e);
   t->at = e.at;
   return DW_OK;
 }

@@ -55,7 +55,7 @@ struct write_request {
   size_t made_at;
   dw_token lock_holder;          /* of the lock for which it has last waited, or all zero */
   struct long_write *long_write; /* its current attempt on a worker, or NULL */
-  uint64_t wanted_hash;          /* of the key for which its last attempt has given way, or 0 */
+  uint64_t wanted_hash;          /* of the key that has ended its last attempt, or 0 */
 
   int rc;
   enum error_reason reason;

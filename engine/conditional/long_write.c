@@ -59,7 +59,7 @@ static bool is_over_budget(struct write_view *v) {
 int write_view_step(struct write_view *v) {
   if (v->worker && atomic_load_explicit(&v->worker->cancelled, memory_order_relaxed))
     return dw_fail(DW_CLOSED, "nothing was written: the node has stopped taking writes");
-  if (v->worker && v->worker->gave_way) return dw_fail(DW_WOULD_BLOCK, "this write must start again");
+  if (v->worker && v->worker->needs_restart) return dw_fail(DW_WOULD_BLOCK, "this write must start again");
   if (v->budget.state != BUDGET_RUNNING || ++v->budget.steps % STEPS_PER_CHECK || !is_over_budget(v)) return DW_OK;
   return write_view_expect_long(v);
 }
@@ -242,8 +242,8 @@ static dw_write_options options_like(const struct write_request *r) {
   return o;
 }
 
-/* The key for which a write has given way is reserved at its start. Otherwise all writes that wait for one key would
- * start together, only to give way again. */
+/* A write that starts again because of a key reserves that key. Otherwise all writes that wait for one key would start
+ * together, and all but one would have to start again. */
 static int start(struct write_view *v, write_decide_fn work, void *arg) {
   struct conditional_writes *x = v->e->conditional_writes;
   struct long_writes *l = &x->long_writes;
@@ -283,7 +283,7 @@ static bool has_read_expired_key(const struct write_view *v, const struct long_w
 
 /* After a failed append, the worker may have missed a prepared transaction's lock that was only seemingly released. */
 static bool must_restart(const struct write_view *v, const struct long_write *w) {
-  return w->gave_way || w->out.tag != write_view_tag(v) ||
+  return w->needs_restart || w->out.tag != write_view_tag(v) ||
          w->failed_changes != engine_key_locks(v->e)->failed_changes || (w->rc == DW_OK && has_read_expired_key(v, w));
 }
 
@@ -298,7 +298,7 @@ void long_write_discard(dw_engine *e, struct write_request *r) {
 static int restart(struct write_view *v, const struct long_write *w, write_decide_fn work, void *arg) {
   const dw_token awaited = w->awaited;
   v->request->wanted_hash = w->wanted_hash;
-  if (!w->gave_way && has_read_expired_key(v, w)) v->request->expiry_restarts++;
+  if (!w->needs_restart && has_read_expired_key(v, w)) v->request->expiry_restarts++;
   long_write_discard(v->e, v->request);
   engine_lock(v->e);
   const bool waits = key_locks_are_held(v->e, &awaited);

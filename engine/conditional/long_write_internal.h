@@ -15,7 +15,7 @@ struct long_write {
   dw_write_options options;
   bool prepares;
   dw_lsn awaited_lsn;      /* recent writes may lack the writes up to this LSN, or it may be the upgrade to format 2 */
-  uint64_t reserved_hash;  /* of the key for which its last attempt has given way, or 0 */
+  uint64_t reserved_hash;  /* of the key that has ended its last attempt, or 0 */
   uint64_t failed_changes; /* of the prepared locks, when it began */
   struct conditional_group turn; /* only the time, the epoch and `written` are used */
 
@@ -29,7 +29,7 @@ struct long_write {
   int rc;
   struct dw_message error;
   uint64_t first_deadline_ms; /* of the keys that it has read, or 0 */
-  bool gave_way;              /* it must start again */
+  bool needs_restart;         /* it must start again */
   uint64_t wanted_hash;       /* of the key that an older long write holds, or 0 */
   dw_token awaited;           /* the holder of the lock that it has met */
 

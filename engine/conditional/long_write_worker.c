@@ -13,7 +13,7 @@
 bool long_write_begin_reading(struct write_view *v) {
   struct long_writes *l = &v->e->conditional_writes->long_writes;
   pthread_mutex_lock(&l->mu);
-  v->worker->gave_way |= !l->state_is_loaded;
+  v->worker->needs_restart |= !l->state_is_loaded;
   return l->state_is_loaded;
 }
 
@@ -21,8 +21,8 @@ void long_write_end_reading(struct write_view *v) {
   pthread_mutex_unlock(&v->e->conditional_writes->long_writes.mu);
 }
 
-static void give_way(struct long_write *w, dw_token holder, uint64_t wanted_hash) {
-  w->gave_way = true;
+static void restart_after(struct long_write *w, dw_token holder, uint64_t wanted_hash) {
+  w->needs_restart = true;
   w->awaited = holder;
   w->wanted_hash = wanted_hash;
 }
@@ -39,12 +39,12 @@ static dw_lsn last_write(const struct conditional_writes *x, const struct key_lo
 static int try_lock(struct conditional_writes *x, struct long_write *w, struct key_lock lock, bool *busy) {
   if (lock.flags & LOCK_RANGE) lock.key = lock.end = (struct slice){0};
   const dw_token *prepared = lock_table_conflict(&x->locks.table, &lock);
-  if (prepared) give_way(w, *prepared, 0);
+  if (prepared) restart_after(w, *prepared, 0);
   if (prepared || lock_set_covers(&w->locks, &lock)) return DW_OK;
   const struct long_write *other = long_write_holding(&x->long_writes, w, &lock);
   if (!other) return lock_set_add(&w->locks, &lock);
   *busy = other->age > w->age;
-  if (!*busy) give_way(w, long_write_token(LONG_WAIT_FOR_LOCK, other->age), key_lock_hash(&lock));
+  if (!*busy) restart_after(w, long_write_token(LONG_WAIT_FOR_LOCK, other->age), key_lock_hash(&lock));
   return DW_OK;
 }
 
@@ -109,7 +109,7 @@ void long_write_work(dw_engine *e, struct long_write *w) {
   w->rc = w->work(w->arg, &v, &w->out);
   if (w->rc == DW_OK) w->rc = lock_written_keys(&v);
   if (w->rc) w->error = dw_error_keep();
-  w->gave_way |= v.waits_for != 0;
+  w->needs_restart |= v.waits_for != 0;
   recent_writes_destroy(v.own_writes);
 }
 

@@ -97,7 +97,7 @@ static int make_id(struct replay_run *run, const char *address, const char *file
   struct buf id = {0};
   dw_token own;
   int rc = cli_request(address, TIMEOUT_MS, "DW.TOKEN", &id);
-  if (rc == DW_OK && (rc = buf_append(&id, "", 1)) == DW_OK)
+  if (rc == DW_OK && buf_append(&id, "", 1) == DW_OK)
     rc = take_id(run, (const char *)id.data, file, only_missing);
   else if ((rc = dw_token_make(&own)) == DW_OK)
     rc = take_id(run, prepared_id_text(&own).text, file, only_missing);

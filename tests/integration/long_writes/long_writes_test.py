@@ -7,7 +7,8 @@ import pathlib
 import random
 import sys
 
-sys.path[:0] = f"{sys.argv[1]}/tests/support", f"{sys.argv[1]}/tests/integration/erasure"
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 from markers import Markers, await_complete, erase, pull, start_named
 from nodes import Refused, Router, dabbawal, peers
 from processes import await_
@@ -119,7 +120,7 @@ def a_watched_key_that_changes_meanwhile_aborts_the_transaction(node):
     with lock(node.start("--ack-timeout", "60s"), "redis.call('GET', 'k')") as script, node.connect() as client:
         client.pipeline("WATCH watched", "MULTI", ("EVAL", f"{SPIN} return redis.call('INCR', 'k')", 0))
         client.send("EXEC")
-        await_("the transaction to give way", lambda: info(node, "dw_long_write_restarts"))
+        await_("the transaction to start again", lambda: info(node, "dw_long_write_restarts"))
         node.set("watched", 1)
         kill(node, script)
         assert client.reply() is None and node.call("GET", "k") is None
@@ -132,7 +133,7 @@ def long_writes_and_prepared_transactions_wait_for_each_other(node):
     says(times_out(node, "SET", "read", 2), txn)
     with node.connect() as client:
         client.send(increment)
-        await_("the script to give way", lambda: info(node, "dw_long_write_restarts"))
+        await_("the script to start again", lambda: info(node, "dw_long_write_restarts"))
         node.call("DW.COMMIT", txn)
         assert client.reply() == 2
     with lock(node, "redis.call('GET', 'k')") as script, node.connect() as client:

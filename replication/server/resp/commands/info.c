@@ -281,8 +281,9 @@ static void info_stats(struct conn *c, struct buf *b, const dw_status *st) {
   add(b, "dw_cleanup_active:%d\r\ndw_cleanup_collections:%llu\r\ndw_cleanup_records:%llu\r\n", orphans.active,
       (unsigned long long)orphans.collections, (unsigned long long)orphans.records);
   const struct long_write_stats long_writes = long_write_stats_get(c->s->e);
-  add(b, "dw_long_writes_running:%llu\r\ndw_long_writes:%llu\r\ndw_long_write_restarts:%llu\r\n",
-      (unsigned long long)long_writes.running, (unsigned long long)long_writes.started, (unsigned long long)long_writes.restarted);
+  add(b, "dw_long_writes_running:%llu\r\n", (unsigned long long)long_writes.running);
+  add(b, "dw_long_writes:%llu\r\ndw_long_write_restarts:%llu\r\n", (unsigned long long)long_writes.started,
+      (unsigned long long)long_writes.restarted);
   add(b, "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\n", (unsigned long long)m.hits_total,
       (unsigned long long)(m.reads_total > m.hits_total ? m.reads_total - m.hits_total : 0));
   add(b, "dw_io_thread_reads:%llu\r\n", (unsigned long long)m.io_reads_total);

@@ -345,12 +345,14 @@ enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
 }
 
 #define MERGED_WRITES_MAX 1024u
-#define MERGED_POPS_MAX 16u /* the size of a pop's changes is unknown, and those of this many always fit into a commit */
+/* The size of a pop's changes is unknown, and those of this many always fit into a commit. */
+#define MERGED_POPS_MAX 16u
 
 static enum handled run_merged(struct conn *c, const struct cmd *cmd, uint32_t most) {
   if (c->current.large_command) return large_command_run(c, cmd);
   if (format_upgrade_need(c, cmd)) return format_upgrade_await(c, UPGRADE_REQUIRED);
-  struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd, most); /* a rate limit counts each command */
+  /* A rate limit counts each command. */
+  struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd, most);
   if (!j) return run_write_command(c, cmd);
   const bool large = large_command_needed(c, cmd);
   if (large ? admission_overload_waits(c, cmd) : cold_keys_before(c, cmd) || !admission_request(c, cmd)) {

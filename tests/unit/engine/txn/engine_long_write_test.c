@@ -17,12 +17,12 @@
 #define PENDING 12345
 
 struct writer {
-  char name;
   const char *keys[2];
-  uint32_t timeout_ms;
-  atomic_bool is_open;
-  atomic_int arrivals, rc; /* at the gate; the result */
   pthread_t thread;
+  uint32_t timeout_ms;
+  atomic_int arrivals, rc; /* at the gate; the result */
+  atomic_bool is_open;
+  char name;
 };
 
 static int read_key(struct write_view *v, const char *key, struct buf *value) {
