@@ -7,8 +7,10 @@ one. Writes are not synced. With --peers, Kvrocks runs the same commands.
 
 import argparse
 import contextlib
+import ctypes
 import dataclasses
 import multiprocessing
+import multiprocessing.sharedctypes
 import os
 import pathlib
 import sys
@@ -84,7 +86,7 @@ class Server:
     """A server, and a process that measures the waits of another writer."""
 
     def __init__(self, port: int, pid: int) -> None:
-        self.client, self.pid, self.longest_wait = Client(port, timeout_s=600), pid, multiprocessing.Value("d", 0)
+        self.client, self.pid, self.longest_wait = Client(port, timeout_s=600), pid, multiprocessing.sharedctypes.RawValue(ctypes.c_double)
         self.probe = multiprocessing.Process(target=self.write_often, args=(port,), daemon=True)
 
     def write_often(self, port: int) -> None:

@@ -299,7 +299,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   if (reply->kind == '-' && !(q->what == ASKED_VALUE && resp_reader_begins(reply, "WRONGTYPE")))
     return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
                    (const char *)reply->text.data);
-  if (q->op && q->op->was_finished) return DW_OK;
+  if ((q->what == ASKED_VALUE || q->what == ASKED_TYPE) && q->op->was_finished) return DW_OK;
   switch (q->what) {
   case ASKED_CONFIRMED:
   case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;

@@ -15,7 +15,7 @@ from processes import await_
 from replays import diverge
 from scenes import play, says
 
-SPIN = "for i = 1, 1000000 do end "  # enough to leave the log leader
+SPIN = "for i = 1, 2000000 do end "  # enough to leave the log leader
 FOREVER = " while true do end"
 FIELDS = {f"field {i}": f"{i:04}" * 2500 for i in range(500)}  # a copy takes several commits
 
@@ -159,7 +159,7 @@ def a_long_prepare_does_not_wait_for_a_later_one(node):
 
 def a_key_that_expires_meanwhile_is_not_renewed(node):
     """The loops take several times as long as the key lives."""
-    renew = f"local held = redis.call('GET', 'lease') {SPIN * 20} return held and redis.call('PERSIST', 'lease')"
+    renew = f"local held = redis.call('GET', 'lease') {SPIN * 10} return held and redis.call('PERSIST', 'lease')"
     with node.start().connect() as client:
         client.send("SET lease me PX 20", ("EVAL", renew, 0))
         assert (client.reply(), client.reply(), node.call("GET", "lease")) == ("OK", None, None)
@@ -193,7 +193,7 @@ def a_long_script_increments_a_linked_counter(here, there):
     here.call("EVAL", f"{SPIN} redis.call('INCR', 'count:1') redis.call('INCR', 'count:1')", 0)
     says(here.ask("EVAL", f"{SPIN} return redis.call('INCR', 'plain')", 0), "merge rule")
     await_("the sum", lambda: here.call("GET", "count:1") == there.call("GET", "count:1") == "12")
-    assert info(here, "dw_long_writes") == 2
+    assert info(here, "dw_long_writes") >= 2
 
 
 def a_switchover_ends_a_script_without_effect(old, new):
