@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/lifecycle/applied_lsn_file.h"
-#include "engine/lifecycle/identity.h"
+#include "engine/lifecycle/beside_writer.h"
 #include "engine/role/epochs.h"
 #include "engine/store/store.h"
 #include "wal/base/minmax.h"
@@ -121,18 +121,10 @@ static int load_epochs(struct store *s, struct buf *starts) {
 }
 
 dw_lsn erasures_search_store(struct env *env, const struct log_search *search) {
-  const char *dir = search->data_dir;
-  const struct store_options options = {.env = env, .read_only = true, .beside = true, .must_exist = true};
-  struct node_file node;
   struct wal_pos applied;
   struct store *s;
-  char *path = NULL;
-  int rc = node_file_load(env, dir, &node);
-  if (rc == DW_OK) rc = store_dir_present(env, dir, node.generation, &path);
-  if (rc == DW_OK) rc = store_rocksdb()->open(path, &options, &s);
-  free(path);
-  if (rc) return 0;
-  rc = s->ops->marker(s, false, &applied);
+  if (store_open_beside_writer(env, search->data_dir, &s)) return 0;
+  int rc = s->ops->marker(s, false, &applied);
   if (rc == DW_OK) rc = load_records(s, search->set);
   if (rc == DW_OK) rc = load_epochs(s, search->epochs);
   s->ops->close(s);

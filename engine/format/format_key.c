@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/lifecycle/identity.h"
+#include "engine/lifecycle/beside_writer.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 
@@ -109,16 +109,9 @@ int format_key_find(struct store *s, uint32_t supported) {
 }
 
 uint64_t format_key_of(struct env *env, const char *dir) {
-  const struct store_options so = {.env = env, .read_only = true, .beside = true, .must_exist = true};
-  struct node_file node;
   struct store *s;
-  char *path = NULL;
   uint64_t tag = 0;
-  int rc = node_file_load(env, dir, &node);
-  if (rc == DW_OK) rc = store_dir_present(env, dir, node.generation, &path);
-  if (rc == DW_OK) rc = store_rocksdb()->open(path, &so, &s);
-  free(path);
-  if (rc) return 0;
+  if (store_open_beside_writer(env, dir, &s)) return 0;
   if (format_key_find(s, BLOCK_FEATURES) == DW_OK) tag = store_value_tag(s);
   s->ops->close(s);
   return tag;

@@ -22,6 +22,7 @@
 #include "engine/encryption/encryption.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/applied_lsn_file.h"
+#include "engine/lifecycle/beside_writer.h"
 #include "engine/lifecycle/open.h"
 #include "engine/lifecycle/wal_overlay.h"
 #include "engine/read/key_count.h"
@@ -30,10 +31,6 @@
 #include "engine/role/role.h"
 #include "engine/store/readonly_overlay.h"
 #include "wal/base/status.h"
-
-#define MAX_ATTEMPTS 60
-#define MAX_SAME_ERRORS 3         /* damage repeats the same error; a changing directory does not */
-#define FIRST_PAUSE_NS 4000000ull /* doubles each time the same error repeats */
 
 int engine_refuse_read_only(const dw_engine *e) {
   return e->read_only ? dw_fail(DW_READ_ONLY, "%s is open for reading only", e->name) : DW_OK;
@@ -157,20 +154,17 @@ static void pause_for(dw_engine *e, uint64_t ns) {
 }
 
 static int open_with_retries(dw_engine *e) {
-  char before[500] = "", why[500];
+  struct read_attempts attempts = {0};
   bool patient = true;
-  int rc, same = 0;
-  for (int looks = 1; (rc = try_open(e, patient)) != DW_OK; looks++) {
+  for (int rc; (rc = try_open(e, patient)) != DW_OK;) {
     if (rc == DW_TIMEOUT) {
       patient = false;
       pause_for(e, 2 * APPLIED_LSN_FILE_NS);
       continue;
     }
-    dw_error_copy(why, sizeof why);
-    same = strcmp(why, before) == 0 ? same + 1 : 0;
-    if ((rc != DW_CORRUPT && rc != DW_IO) || same == MAX_SAME_ERRORS || looks >= MAX_ATTEMPTS) return rc;
-    memcpy(before, why, sizeof before);
-    pause_for(e, FIRST_PAUSE_NS << same);
+    const uint64_t pause_ns = rc == DW_CORRUPT || rc == DW_IO ? read_attempts_next_pause(&attempts) : 0;
+    if (!pause_ns) return rc;
+    pause_for(e, pause_ns);
   }
   return DW_OK;
 }

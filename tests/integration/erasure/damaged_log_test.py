@@ -2,14 +2,17 @@
 # test: coverage
 
 import contextlib
+import os
 import pathlib
 import shutil
 import sys
+import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import await_complete, block_of, erase
 from nodes import dabbawal, tool
 from processes import await_
+from replays import diverge
 from scenes import play, says
 
 SECRET = "passport-Vj4Hn8Bd2Ys"
@@ -142,5 +145,27 @@ def a_follower_whose_log_was_cut_gets_the_erasure_again(primary, delayed):
     assert SECRET not in dabbawal("export", delayed.resp)
 
 
-play(a_delayed_follower_has_the_erasure_only_in_its_log, the_store_has_the_erasure,
+def name_missing_manifests(current):
+    """The next readers of CURRENT get a MANIFEST that is gone, as if the node had just replaced its store."""
+    def serve():
+        for number in range(10, 30):  # RocksDB reads the file several times in one open
+            with current.open("w") as reader:
+                os.mkfifo("next") if number < 29 else shutil.copy("real", "next")
+                os.rename("next", current)
+                reader.write(f"MANIFEST-9000{number}\n")
+
+    current.rename("real")
+    os.mkfifo(current)
+    threading.Thread(target=serve, daemon=True).start()
+
+
+def a_store_that_is_being_replaced_is_no_damage(old, new):
+    """After a rejoin, the log begins where the store ends."""
+    file = diverge(old, new, lambda node: node.set("lost", "shown"))
+    old.stop()
+    name_missing_manifests(next(pathlib.Path(old.dir).glob("store-*/CURRENT")))
+    says(dabbawal("diverged", "show", file), "shown")
+
+
+play(a_store_that_is_being_replaced_is_no_damage, a_delayed_follower_has_the_erasure_only_in_its_log, the_store_has_the_erasure,
      the_lock_file_shows_that_the_end_of_a_log_is_missing, a_follower_whose_log_was_cut_gets_the_erasure_again)
