@@ -90,7 +90,8 @@ static bool parse_answers(const struct resp_reader *reply, size_t count, struct 
   return true;
 }
 
-/* Leaves the mark empty if the primary is too old or denies it. Each denial is audited, so it asks only once then. */
+/* Leaves the mark empty if the primary is too old, which may also deny it. Each denial is audited, so it asks only once
+ * then. */
 static int fetch_mark(struct erased_keys *x) {
   if (x->client && !x->mark[0]) return DW_OK;
   const int rc = exchange(x, 1, (const void *[]){"DW.ERASUREMARK"}, (size_t[]){strlen("DW.ERASUREMARK")});
@@ -148,8 +149,8 @@ int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t coun
 int erased_keys_guard(struct erased_keys *x, struct buf *out, size_t at) {
   if (!x->wrote_any && !x->mark[0] && !x->listed)
     cli_wrong(x->command,
-              "warning: %s runs an older release, or denies DW.ERASUREMARK or DW.UNLESSERASED to this user. If this "
-              "command is killed, repeat any erasure that was made while it ran",
+              "warning: %s runs an older release. If this command is killed, repeat any erasure that was made while it "
+              "ran",
               x->address);
   x->wrote_any = true;
   x->wrote_unguarded |= !x->mark[0];
@@ -206,8 +207,7 @@ bool erased_keys_close(struct erased_keys *x) {
   if (x->may_have_undone_erasure)
     cli_wrong(x->command,
               "keys may have been erased while this command was writing them, so their old values may be back. Repeat "
-              "the erasures of that time. A current primary prevents this for a user who may run DW.ERASUREMARK and "
-              "DW.UNLESSERASED");
+              "each erasure that was requested while this command ran. An upgraded primary prevents this");
   buf_free(&x->asked);
   buf_free(&x->records);
   resp_client_close(x->client);

@@ -39,6 +39,7 @@
 #include "replication/cli/wal/replay_copy.h"
 #include "replication/cli/wal/replay_erased.h"
 #include "replication/cli/wal/replay_plan.h"
+#include "replication/cli/wal/replay_report.h"
 #include "replication/cli/wal/replay_run.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
@@ -51,23 +52,6 @@
 #define GROUP_BYTES (16u << 20)
 
 typedef unsigned long long ull;
-
-struct group_op {
-  uint8_t type, ns;
-  uint64_t deadline_ms, deadline_there_ms;
-  const struct lost_collection *collection; /* or NULL */
-  bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
-  bool erased;            /* it has refused one, because the key was erased during the replay */
-  bool unfinished;        /* it has refused one until the key is checked again */
-  bool all_sent;          /* this attempt has passed all of its commands */
-  uint64_t sent, done;    /* the commands that this attempt has passed, and those that the primary has run */
-  bool adds;              /* the value is an increment */
-  bool linked;            /* a link may bring that increment back */
-  size_t key, val;        /* offsets in replay.bytes */
-  uint32_t klen, vlen;
-  bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
-  bool there, write;              /* the key exists on the primary; the operation is to be written */
-};
 
 /* A command that awaits its reply. */
 struct question {
@@ -91,52 +75,22 @@ struct question {
 struct replay {
   struct erased_keys erased;
   struct replay_run run;
-  struct buf planned_erasures; /* see replay_find_erased */
+  struct replay_erasures planned;
+  struct replay_report report;
   const struct replay_plan *plan;
   struct resp_client *client;
   struct replay_tokens *names;
-  bool dry_run, only_missing, resumes, began_writing;
+  bool began_writing;
   bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
   uint8_t ns;         /* namespace of the selected database */
-  uint64_t now_ms;    /* by the primary's clock */
   struct question questions[5 * GROUP_OPS + 1];
-  struct buf bytes, command;
+  struct buf command;
   struct group_op op[GROUP_OPS];
   size_t n, answered, expected;
   struct group_op *writing; /* the collection whose commands are being sent */
-  uint64_t written, same, left, incomplete, finished_earlier;
+  uint64_t finished_earlier, doubtful;
   size_t named; /* number of tokens looked up so far */
 };
-
-static void print_key(const struct replay *r, const struct group_op *op) {
-  cli_print_database(op->ns);
-  cli_print_bytes(r->bytes.data + op->key, op->klen, false);
-  cli_print_deadline(op->deadline_ms);
-}
-
-/* Decides on an increment and reports it. It is skipped if the current value is not an integer or would overflow. */
-static void report_increment(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
-  int64_t now = 0, delta = 0, sum = 0;
-  (void)counter_parse((const char *)r->bytes.data + op->val, op->vlen, &delta);
-  const bool number =
-                 !there || (!reply->text_cut && counter_parse((const char *)reply->text.data, reply->text.len, &now)),
-             fits = number && !__builtin_add_overflow(now, delta, &sum);
-  op->write = delta && fits && !op->linked && !(op->there && r->only_missing);
-  r->same += !delta;
-  r->left += delta && !op->write;
-  r->written += op->write && r->dry_run;
-  printf("add %" PRId64 " to ", delta);
-  print_key(r, op);
-  if (!fits)
-    printf(": skipped, the current value is %s\n",
-           number ? "so large that the result would overflow" : "not an integer");
-  else if (op->linked)
-    printf(": the current value is %" PRId64 ", skipped because a linked cluster may have these increments\n", now);
-  else if (op->write && r->dry_run)
-    printf(": %" PRId64 " would become %" PRId64 "\n", now, sum);
-  else
-    printf(": the current value is %" PRId64 "%s\n", now, op->write ? "" : ", skipped");
-}
 
 static void report_token(struct replay_token *one, const struct resp_reader *reply) {
   one->known = reply->kind == ':' || reply->kind == '+';
@@ -145,93 +99,6 @@ static void report_token(struct replay_token *one, const struct resp_reader *rep
            (const char *)reply->text.data);
   else if (one->known)
     printf("LSN %llu: skipped, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
-}
-
-static const char *why_expired(const struct group_op *op) {
-  return op->was_missing
-             ? "the key has expired. If the interrupted replay has left it without an expiry time, delete it"
-             : "the key has expired";
-}
-
-static void report_op(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
-  op->there = there && !op->was_missing;
-  if (deadline_passed(op->deadline_ms, r->now_ms)) {
-    r->left++;
-    printf("put ");
-    print_key(r, op);
-    printf(": skipped, %s\n", why_expired(op));
-    return;
-  }
-  if (op->adds) {
-    report_increment(r, op, there, reply);
-    return;
-  }
-  bool put = op->type == OP_PUT;
-  const uint8_t *val = r->bytes.data + op->val;
-  bool same = put ? reply->kind == '$' && op->deadline_ms == op->deadline_there_ms && reply->text.len == op->vlen &&
-                        !reply->text_cut && memcmp(reply->text.data, val, op->vlen) == 0
-                  : !there;
-  bool leave = !same && r->only_missing && (there || !put);
-  op->write = !same && !leave;
-  const char *would = leave || !r->dry_run ? "" : "would be ", *action = leave ? "skipped"
-                                                                         : put ? "replaced"
-                                                                               : "deleted";
-  r->same += same;
-  r->left += leave;
-  r->written += op->write && r->dry_run; /* a real write is counted when its reply arrives */
-  printf("%s ", put ? "put" : "delete");
-  print_key(r, op);
-  if (put) printf(" %u bytes", op->vlen);
-  if (same)
-    printf(": %s\n", put ? "the primary already has this value" : "not on the primary");
-  else if (!there)
-    printf(": not on the primary%s\n", r->dry_run ? ", would be written" : "");
-  else if (reply->kind == '-')
-    printf(": the primary has a collection, %s%s\n", would, action);
-  else
-    printf(": the primary has a value of %zu bytes, %s%s\n", reply->text.len, would, action);
-}
-
-static void report_skipped(struct replay *r, const struct group_op *op) {
-  const struct lost_collection *l = op->collection;
-  r->incomplete++;
-  printf("%s ", value_type_name(l->type));
-  print_key(r, op);
-  printf(": cannot fully replay %llu commands:", (ull)l->skipped);
-  for (unsigned i = 0; i < 64; i++)
-    if (l->skipped_operations >> i & 1) printf(" %s", collection_operation_name((enum collection_operation)i));
-  putchar('\n');
-}
-
-/* Decides on a collection and reports it. `type` is the reply to TYPE. */
-static void report_collection(struct replay *r, struct group_op *op, const struct resp_reader *type) {
-  const struct lost_collection *l = op->collection;
-  const char *name = value_type_name(l->type), *skipped = NULL;
-  uint64_t written, removed;
-  lost_collection_count(l, &written, &removed);
-  const bool exists = !resp_reader_begins(type, "none");
-  op->there = exists && !op->was_missing;
-  const bool changes = written || (op->there && (removed || l->replaces || l->sets_expiry));
-  if (deadline_passed(op->deadline_ms, r->now_ms))
-    skipped = why_expired(op);
-  else if (changes && op->there && r->only_missing)
-    skipped = "the key exists on the primary";
-  else if (changes && exists && !l->replaces && !resp_reader_begins(type, name))
-    skipped = "the key has another type on the primary";
-  op->write = changes && !skipped;
-  r->left += skipped || (!changes && l->skipped);
-  r->same += !skipped && !changes && !l->skipped;
-  r->written += op->write && r->dry_run;
-  printf("%s ", name);
-  print_key(r, op);
-  printf(" with %llu elements to write and %llu to remove: ", (ull)written, (ull)removed);
-  if (skipped)
-    printf("skipped, %s\n", skipped);
-  else if (!changes)
-    printf("nothing to do\n");
-  else
-    printf("%s%s\n", r->dry_run ? "would be " : "", !op->there ? "created" : l->replaces ? "replaced" : "merged");
-  if (l->skipped) report_skipped(r, op);
 }
 
 /* Returns the number, or 0 if the text is not a positive integer. */
@@ -244,7 +111,7 @@ static int take_time(struct replay *r, const struct resp_reader *reply) {
   size_t s_n, us_n;
   if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "the primary's reply to TIME is malformed");
   const uint8_t *s = resp_reader_element(reply, 0, &s_n), *us = resp_reader_element(reply, 1, &us_n);
-  r->now_ms = positive(s, s_n) * 1000 + positive(us, us_n) / 1000;
+  r->report.now_ms = positive(s, s_n) * 1000 + positive(us, us_n) / 1000;
   return DW_OK;
 }
 
@@ -259,8 +126,8 @@ static bool is_older_release(const struct resp_reader *reply) {
 static void report_erased(struct replay *r, struct group_op *op) {
   if (op->erased) return;
   op->erased = true;
-  r->written -= op->counted;
-  r->left++;
+  r->report.written -= op->counted;
+  r->report.left++;
   printf("skipped a key that has just been erased\n");
 }
 
@@ -286,17 +153,21 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   }
   if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
     const struct lost_collection *l = q->op->collection;
-    r->incomplete += l && !l->skipped && !q->op->rejected;
+    r->report.incomplete += l && !l->skipped && !q->op->rejected;
+    r->doubtful += r->report.options->resume != NULL;
     q->op->rejected = true;
     q->op->done++;
     printf("%s ", l ? value_type_name(l->type) : "counter");
-    print_key(r, q->op);
+    replay_print_key(&r->report, q->op);
     printf(": cannot replay %s%s: %.*s\n", l ? "one element" : "the sum",
-           r->resumes ? ", perhaps because the interrupted replay has applied it, so check before you add it" : "",
+           r->report.options->resume
+               ? ", perhaps because the interrupted replay has applied it, so check before you add it"
+               : "",
            (int)reply->text.len, (const char *)reply->text.data);
     return DW_OK;
   }
-  if (reply->kind == '-' && !(q->what == ASKED_VALUE && resp_reader_begins(reply, "WRONGTYPE")))
+  /* An erasure removes the stored replies, so the primary may only know that an earlier attempt has run the write. */
+  if (reply->kind == '-' && !resp_reader_begins(reply, q->what == ASKED_VALUE ? "WRONGTYPE" : "DONE "))
     return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
                    (const char *)reply->text.data);
   if ((q->what == ASKED_VALUE || q->what == ASKED_TYPE) && q->op->was_finished) return DW_OK;
@@ -307,11 +178,11 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   case ASKED_WAS_MISSING: q->op->was_missing = reply->kind == ':'; break;
   case ASKED_WAS_FINISHED: r->finished_earlier += q->op->was_finished = reply->kind == ':'; break;
   case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
-  case ASKED_VALUE: report_op(r, q->op, reply->kind != '_', reply); break;
-  case ASKED_TYPE: report_collection(r, q->op, reply); break;
+  case ASKED_VALUE: replay_report_string(&r->report, q->op, reply->kind != '_', reply); break;
+  case ASKED_TYPE: replay_report_collection(&r->report, q->op, reply); break;
   case ASKED_WRITE_THAT_MAY_FAIL:
   case ASKED_WRITE:
-    r->written += !q->op->counted;
+    r->report.written += !q->op->counted;
     q->op->counted = true;
     q->op->done++;
     break;
@@ -339,7 +210,7 @@ static int select_database(struct replay *r, uint8_t ns) {
 }
 
 static struct slice key_of(const struct replay *r, const struct group_op *op) {
-  return (struct slice){r->bytes.data + op->key, op->klen};
+  return (struct slice){r->report.bytes.data + op->key, op->klen};
 }
 
 static dw_token key_token(const struct replay *r, enum replay_fact fact, const struct group_op *op) {
@@ -353,14 +224,15 @@ static int ask_fact(struct replay *r, enum replay_fact fact, struct question q) 
 
 /* Returns true if the key takes several commands that depend on whether it existed before the first one. */
 static bool depends_on_first_look(const struct replay *r, const struct group_op *op) {
-  return r->run.id[0] && (op->adds || op->collection) && (op->deadline_ms || r->only_missing);
+  return r->run.id[0] && (op->adds || op->collection) && (op->deadline_ms || r->report.options->only_missing);
 }
 
 static int look(struct replay *r, struct group_op *op) {
-  const void *key = r->bytes.data + op->key;
+  const void *key = r->report.bytes.data + op->key;
   int rc = select_database(r, op->ns);
-  if (rc == DW_OK && r->resumes) rc = ask_fact(r, KEY_FINISHED, (struct question){ASKED_WAS_FINISHED, op});
-  if (rc == DW_OK && r->resumes && depends_on_first_look(r, op))
+  if (rc == DW_OK && r->report.options->resume)
+    rc = ask_fact(r, KEY_FINISHED, (struct question){ASKED_WAS_FINISHED, op});
+  if (rc == DW_OK && r->report.options->resume && depends_on_first_look(r, op))
     rc = ask_fact(r, KEY_WAS_MISSING, (struct question){ASKED_WAS_MISSING, op});
   if (rc == DW_OK && op->collection)
     return ask(r, (struct question){ASKED_TYPE, op}, 2, (const void *[]){"TYPE", key}, (size_t[]){4, op->klen});
@@ -381,8 +253,8 @@ static int queue_write(struct replay *r, struct group_op *op, bool may_fail, str
   }
   if (rc == DW_OK && op->sent++ >= op->done) {
     r->began_writing = true;
-    r->questions[r->expected++] =
-        (struct question){may_fail || (once && r->resumes) ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, op};
+    r->questions[r->expected++] = (struct question){
+        may_fail || (once && r->report.options->resume) ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, op};
     rc = resp_client_queue(r->client, r->command.data, r->command.len);
   }
   r->command.len = 0;
@@ -400,7 +272,7 @@ static int write_again(struct replay *r, struct group_op *op) {
   char until[24];
   snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
   const char *name = op->adds ? "INCRBY" : op->type == OP_PUT ? "SET" : "DEL";
-  const void *argv[] = {name, r->bytes.data + op->key, r->bytes.data + op->val, "PXAT", until};
+  const void *argv[] = {name, r->report.bytes.data + op->key, r->report.bytes.data + op->val, "PXAT", until};
   const size_t argl[] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
   const size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
   int rc = select_database(r, op->ns);
@@ -439,13 +311,13 @@ static int drop_erased(struct replay *r) {
   if (rc) return rc;
   r->n = 0;
   for (size_t i = 0; i < n; i++) {
-    if (!last[i].id[0] || replay_knew_erasure(&r->planned_erasures, keys[i], &last[i])) {
+    if (!last[i].id[0] || replay_knew_erasure(&r->planned, keys[i], &last[i])) {
       r->op[r->n++] = r->op[i];
       continue;
     }
     printf("skipped a key of the erasure %s\n", last[i].id);
-    r->written -= r->op[i].counted;
-    r->left++;
+    r->report.written -= r->op[i].counted;
+    r->report.left++;
   }
   return DW_OK;
 }
@@ -488,9 +360,9 @@ static int write_group(struct replay *r) {
 static void report_unconfirmed(struct replay *r) {
   for (const struct group_op *op = r->op; op < r->op + r->n; op++) {
     if (!op->write || op->erased || (op->all_sent && op->done == op->sent)) continue;
-    r->written -= op->counted;
+    r->report.written -= op->counted;
     printf("%s: ", op->sent || op->done ? "may be written partly or not at all" : "not written");
-    print_key(r, op);
+    replay_print_key(&r->report, op);
     putchar('\n');
   }
 }
@@ -507,14 +379,14 @@ static int flush(struct replay *r) {
     if (!op->was_finished) finished.at[finished.count++] = key_token(r, KEY_FINISHED, op);
   }
   if (rc == DW_OK) rc = record(r, &missing);
-  for (unsigned attempt = 0; rc == DW_OK && r->n && !r->dry_run; attempt++) {
+  for (unsigned attempt = 0; rc == DW_OK && r->n && !r->report.options->dry_run; attempt++) {
     if (attempt && (rc = erased_keys_may_try(attempt)) == DW_OK) rc = drop_erased(r);
     if (rc == DW_OK) rc = write_group(r);
   }
   if (rc == DW_OK) rc = record(r, &finished);
-  if (rc && !r->dry_run) report_unconfirmed(r);
+  if (rc && !r->report.options->dry_run) report_unconfirmed(r);
   r->n = 0;
-  r->bytes.len = 0;
+  r->report.bytes.len = 0;
   return rc;
 }
 
@@ -555,7 +427,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .deadline_ms = s->deadline_ms,
                          .adds = o->what == REPLAY_ADDED,
                          .linked = o->linked,
-                         .key = r->bytes.len,
+                         .key = r->report.bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};
   if (o->what == REPLAY_COLLECTION)
@@ -564,32 +436,51 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
     g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, o->sum);
     val = text;
   }
-  int rc = buf_append(&r->bytes, op->key + 1, g->klen);
-  g->val = r->bytes.len;
-  if (rc == DW_OK && g->vlen) rc = buf_append(&r->bytes, val, g->vlen);
-  if (rc == DW_OK && (++r->n == GROUP_OPS || r->bytes.len >= GROUP_BYTES)) rc = flush(r);
+  int rc = buf_append(&r->report.bytes, op->key + 1, g->klen);
+  g->val = r->report.bytes.len;
+  if (rc == DW_OK && g->vlen) rc = buf_append(&r->report.bytes, val, g->vlen);
+  if (rc == DW_OK && (++r->n == GROUP_OPS || r->report.bytes.len >= GROUP_BYTES)) rc = flush(r);
   return rc;
 }
 
 /* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. */
 static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
   const bool needs_run = !o->dry_run && (r->plan->adds || r->names->n);
-  int rc = needs_run || o->resume ? replay_run_open(&r->run, &r->erased, file, o) : DW_OK;
+  int rc =
+      needs_run || o->resume ? replay_run_open(&r->run, r->erased.address, file, r->planned.kept_commits, o) : DW_OK;
   if (rc) return rc;
   if (o->resume)
     printf("The unfinished keys follow. An increment or element that they already have is not added again\n");
   rc = replay_walk(file, r->names, replay_op, r);
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
-  if (rc == DW_OK && !o->dry_run && !o->only_missing) rc = record_tokens(r);
+  const bool wrote_all = rc == DW_OK;
+  if (wrote_all && !o->dry_run && !o->only_missing) rc = record_tokens(r);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
+  else if (rc && wrote_all)
+    printf("All keys were replayed, so do not run the replay again. It could not record all idempotency tokens, so a "
+           "write that a client retries may be applied twice\n");
   else if (rc && r->began_writing && r->plan->adds)
     printf("The replay has stopped. Do not run it again, because that would repeat its increments and list elements. "
            "--dry-run lists all keys; apply those that are unfinished or missing above by hand\n");
   else if (rc && !o->dry_run)
     printf("The replay has stopped. To finish it, run the same command again\n");
   return rc;
+}
+
+/* Fails if a replay that has reached its end may have left keys in a state that the old primary never had. */
+static int check_outcome(const struct replay *r) {
+  if (r->run.lost_commits)
+    return dw_fail(DW_CONFLICT,
+                   "the replay is finished, but an erasure has removed transactions from it since it began. "
+                   "The interrupted replay may have written some of their other keys, so check the keys "
+                   "that your application writes together with the erased ones");
+  if (!r->doubtful) return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "the replay is finished, but the primary rejected %llu writes; check the keys that are "
+                 "listed with \"cannot replay\"",
+                 (ull)r->doubtful);
 }
 
 static int replay_file(const char *file, const struct replay_options *o) {
@@ -599,36 +490,32 @@ static int replay_file(const char *file, const struct replay_options *o) {
   char *address = cli_node(o->to);
   int rc = !address ? DW_INVALID : r ? replay_walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
   if (rc == DW_OK && r) {
-    *r = (struct replay){.plan = &x,
-                         .names = &names,
-                         .dry_run = o->dry_run,
-                         .only_missing = o->only_missing,
-                         .resumes = o->resume != NULL,
-                         .ns = NS_USER};
+    *r = (struct replay){.plan = &x, .names = &names, .report.options = o, .ns = NS_USER};
     rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);
     r->erased = (struct erased_keys){.address = address, .command = "diverged replay"};
-    if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &names.erased, &r->planned_erasures);
-    if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->now_ms);
+    if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &names.erased, &r->planned);
+    if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->report.now_ms);
     if (rc == DW_OK) rc = write_plan(r, file, o);
     if (r->older_release)
       printf("warning: the primary runs an older release that cannot record this file's idempotency tokens, so a write "
              "or confirmation that a client retries may be applied twice\n");
     if (!erased_keys_close(&r->erased) && rc == DW_OK)
       rc = dw_fail(DW_CONFLICT, "all keys were replayed, but an erasure must be repeated");
+    if (rc == DW_OK) rc = check_outcome(r);
     resp_client_close(r->client);
-    buf_free(&r->bytes);
+    buf_free(&r->report.bytes);
     buf_free(&r->command);
-    buf_free(&r->planned_erasures);
-    printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
-           o->dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
+    buf_free(&r->planned.known);
+    printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->report.written,
+           o->dry_run ? "would be written" : "written", (ull)r->report.same, (ull)r->report.left);
     if (names.erased.len)
       printf("%zu commits were skipped because they name erased keys\n", names.erased.len / sizeof(dw_lsn));
-    if (r->incomplete)
+    if (r->report.incomplete)
       printf("%llu collections have changes that cannot be replayed; `dabbawal diverged show` lists their commands\n",
-             (ull)r->incomplete);
+             (ull)r->report.incomplete);
   }
   free(r);
   free(address);

@@ -17,10 +17,11 @@ struct commit {
 
 struct search {
   struct erased_keys *primary;
-  struct buf *found, *known, scratch, key_bytes;
+  struct replay_erasures *out;
+  struct buf *found, scratch, key_bytes;
   struct diverged_header header;
   struct commit current;
-  dw_lsn last_found;
+  dw_lsn last_found, last_named;
   size_t count;
   struct slice keys[ERASED_KEYS_MAX]; /* only their lengths are set while `key_bytes` grows */
   struct commit commits[ERASED_KEYS_MAX];
@@ -49,7 +50,8 @@ static int by_value(const void *x, const void *y) {
   return (*a > *b) - (*a < *b);
 }
 
-bool replay_knew_erasure(const struct buf *known, struct slice key, const struct last_erasure *erasure) {
+bool replay_knew_erasure(const struct replay_erasures *x, struct slice key, const struct last_erasure *erasure) {
+  const struct buf *known = &x->known;
   const uint64_t wanted = fingerprint(key, erasure);
   return known->len && bsearch(&wanted, known->data, known->len / sizeof wanted, sizeof wanted, by_value);
 }
@@ -60,9 +62,11 @@ static int ask(struct search *s) {
   for (size_t i = 0; rc == DW_OK && i < s->count; i++) {
     const struct last_erasure *erasure = &s->answers[i];
     const struct commit *commit = &s->commits[i];
-    if (erasure->id[0]) rc = buf_append(s->known, &(uint64_t){fingerprint(s->keys[i], erasure)}, sizeof(uint64_t));
+    if (erasure->id[0])
+      rc = buf_append(&s->out->known, &(uint64_t){fingerprint(s->keys[i], erasure)}, sizeof(uint64_t));
     if (rc || !erasure->id[0] || commit->lsn == s->last_found || !is_erased(s, commit, erasure)) continue;
     s->last_found = commit->lsn;
+    s->out->kept_commits--;
     printf("LSN %llu: skipped, it names a key of the erasure %s\n", (unsigned long long)s->last_found, erasure->id);
     rc = buf_append(s->found, &s->last_found, sizeof s->last_found);
   }
@@ -74,6 +78,8 @@ static int add_key(void *arg, struct slice key) {
   struct search *s = arg;
   const int rc = buf_append(&s->key_bytes, key.data, key.n);
   if (rc) return rc;
+  s->out->kept_commits += s->last_named != s->current.lsn;
+  s->last_named = s->current.lsn;
   s->keys[s->count].n = key.n;
   s->commits[s->count] = s->current;
   return ++s->count == ERASED_KEYS_MAX ? ask(s) : DW_OK;
@@ -90,14 +96,15 @@ static int search_block(struct search *s, const struct wal_block *b) {
   return rc;
 }
 
-int replay_find_erased(const char *path, struct erased_keys *primary, struct buf *lsns, struct buf *known) {
+int replay_find_erased(const char *path, struct erased_keys *primary, struct buf *lsns, struct replay_erasures *out) {
+  const struct buf *known = &out->known;
   struct diverged_file *file = NULL;
   struct wal_block *b;
   struct search *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->primary = primary;
   s->found = lsns;
-  s->known = known;
+  s->out = out;
   int rc = diverged_open(env_posix(), path, &s->header, &file);
   while (rc == DW_OK && (rc = diverged_next(file, &b)) == DW_OK) {
     if (b->h.kind == BLOCK_COMMITS) rc = search_block(s, b);

@@ -10,6 +10,7 @@
 #include "engine/txn/token_internal.h"
 #include "replication/cli/request.h"
 #include "replication/server/resp/client/call.h"
+#include "wal/base/bytes.h"
 
 #define TIMEOUT_MS 60000u
 #define AHEAD_MS (TOKEN_AHEAD_MS / 2) /* a busy cluster keeps a token for only a minute after its time */
@@ -30,11 +31,10 @@ static dw_token token_of_run(const struct replay_run *run, enum replay_fact fact
   return replay_run_token(run, fact, 0, (struct slice){0}, (struct slice){0});
 }
 
-/* The mark's LSN changes with each erasure. Its epoch also changes with each start. */
-static dw_token token_of_erasures(const struct replay_run *run, const char *mark) {
-  const char *lsn = mark + strcspn(mark, ":");
-  return replay_run_token(run, RUN_SAW_ERASURES, 0, (struct slice){0},
-                          (struct slice){(const uint8_t *)lsn, strlen(lsn)});
+static dw_token token_of_commits(const struct replay_run *run, uint64_t count) {
+  uint8_t bytes[sizeof count];
+  put_u64(bytes, count);
+  return replay_run_token(run, RUN_HAD_COMMITS, 0, (struct slice){0}, (struct slice){bytes, sizeof bytes});
 }
 
 /* The id is a version 7 UUID, which begins with its time. The seed also covers the file and the options, so that the
@@ -69,7 +69,7 @@ static int look_up(const char *address, dw_token token, char *kind) {
               kind);
 }
 
-static int find_run(const struct replay_run *run, const char *address, const char *erasure_mark) {
+static int find_run(struct replay_run *run, const char *address, uint64_t kept_commits) {
   char kind;
   int rc = look_up(address, token_of_run(run, RUN_BEGAN), &kind);
   if (rc) return rc;
@@ -84,11 +84,8 @@ static int find_run(const struct replay_run *run, const char *address, const cha
         "nothing was written: %s does not know the replay %s of this file with these options. If all of them "
         "are right, a failover has lost that whole replay; run it again without --resume",
         address, run->id);
-  rc = look_up(address, token_of_erasures(run, erasure_mark), &kind);
-  if (rc == DW_OK && kind != ':')
-    cli_wrong("diverged replay",
-              "warning: keys may have been erased since this replay began. A transaction that names such a key is now "
-              "left out, although the interrupted replay may have written some of its other keys");
+  rc = look_up(address, token_of_commits(run, kept_commits), &kind);
+  run->lost_commits = rc == DW_OK && kind != ':';
   return rc;
 }
 
@@ -106,19 +103,18 @@ static int make_id(struct replay_run *run, const char *address, const char *file
 }
 
 /* The write uses both commands that the run will need, so that a missing permission shows before the first key. */
-static int begin_run(const struct replay_run *run, const char *address, const char *erasure_mark) {
-  const dw_token began = token_of_run(run, RUN_BEGAN), erasures = token_of_erasures(run, erasure_mark);
+static int begin_run(const struct replay_run *run, const char *address, uint64_t kept_commits) {
+  const dw_token began = token_of_run(run, RUN_BEGAN), commits = token_of_commits(run, kept_commits);
   char kind;
-  return call(address, 4, (const void *[]){"DW.ONCE", began.bytes, "DW.REPLAYED", erasures.bytes},
+  return call(address, 4, (const void *[]){"DW.ONCE", began.bytes, "DW.REPLAYED", commits.bytes},
               (size_t[]){strlen("DW.ONCE"), TOKEN_BYTES, strlen("DW.REPLAYED"), TOKEN_BYTES}, &kind);
 }
 
-int replay_run_open(struct replay_run *run, const struct erased_keys *primary, const char *file,
+int replay_run_open(struct replay_run *run, const char *address, const char *file, uint64_t kept_commits,
                     const struct replay_options *o) {
-  const char *address = primary->address;
   int rc = o->resume ? take_id(run, o->resume, file, o->only_missing) : make_id(run, address, file, o->only_missing);
-  if (rc || o->resume) return rc ? rc : find_run(run, address, primary->mark);
-  rc = begin_run(run, address, primary->mark);
+  if (rc || o->resume) return rc ? rc : find_run(run, address, kept_commits);
+  rc = begin_run(run, address, kept_commits);
   if (rc == DW_OK) {
     cli_wrong("diverged replay", "if this replay is interrupted, continue it with --resume %s", run->id);
     return DW_OK;

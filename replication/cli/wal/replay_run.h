@@ -8,7 +8,6 @@
 #define DW_CLI_WAL_REPLAY_RUN_H
 
 #include "engine/collections/collection.h"
-#include "replication/cli/erased_keys.h"
 #include "replication/cli/wal/diverged.h"
 #include "wal/base/hash.h"
 
@@ -16,14 +15,15 @@ struct replay_run {
   char id[40]; /* empty if the writes carry no tokens */
   uint64_t began_ms;
   struct hash128 seed;
+  bool lost_commits; /* an erasure has removed commits from the plan since the run began */
 };
 
 /* What a token records. */
-enum replay_fact { RUN_BEGAN, RUN_SAW_ERASURES, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED };
+enum replay_fact { RUN_BEGAN, RUN_HAD_COMMITS, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED };
 
 /* Begins a run in a zeroed struct, or finds the one in options->resume. Leaves the id of a new run empty, and prints a
  * warning, if the primary is too old or denies the commands. */
-int replay_run_open(struct replay_run *, const struct erased_keys *primary, const char *file,
+int replay_run_open(struct replay_run *, const char *address, const char *file, uint64_t kept_commits,
                     const struct replay_options *);
 dw_token replay_run_token(const struct replay_run *, enum replay_fact, uint8_t ns, struct slice key,
                           struct slice element);

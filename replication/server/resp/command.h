@@ -103,6 +103,7 @@ enum cmd_permissions {
   ON_CHANNELS = 1 << 16,     /* the command subscribes to each of its arguments */
   ON_PATTERNS = 1 << 17,     /* the same, and the arguments are patterns */
   NODES_HAND_OVER = 1 << 18, /* a node certificate is sufficient for HANDOVER */
+  NEVER_DENIED = 1 << 25,    /* command rules do not apply, because the command only makes another one safer */
   /* Commands that need PERM_ADMIN are written to the audit log (auth_audit_command), with these exceptions: */
   RECORDS_ITSELF = 1 << 19, /* the subcommand's handler writes the record itself */
   RECORDS_BEGIN = 1 << 20,  /* the command has several steps, and only BEGIN is recorded */

@@ -134,26 +134,32 @@ def unread_bytes(node):
     return max(int(row[4].split(":")[1], 16) for row in rows if row[1].endswith(f":{node.resp:04X}"))
 
 
-def fail_without_the_guard(node, *words, denied="-dw.unlesserased"):
-    add_user(node, "root")
-    add_user(node, "limited", "~*", "+@read", "+@write", "+time", "+role", "+select", *denied.split())
-    with relay_to(node, b"PEXPIRETIME", lambda: node.admin("DW.ERASE", "PREFIX", "customer:")) as address:
-        says(dabbawal(*words, address, "--user", "limited", env=LOGIN, code=1), "Repeat the erasures")
+def erase_customers(node):
+    return lambda: node.admin("DW.ERASE", "PREFIX", "customer:")
+
+
+def fail_without_the_guard(node, *words):
+    with relay_to(node, b"PEXPIRETIME", erase_customers(node), unknown=b"DW.ERASUREMARK") as address:
+        says(dabbawal(*words, address, code=1), "Repeat each erasure")
 
 
 def a_restore_without_the_guard_fails_only_if_it_has_undone_an_erasure(node):
     write_keys(node.start())
     copy_and_flush(node)
     fail_without_the_guard(node, "restore", "copy", "--keys", "customer:", "--into")
-    with relay_to(node, b"PEXPIRETIME", lambda: node.admin("DW.ERASE", "KEY", "unrelated")) as address:
-        said = dabbawal("restore", "copy", "--keys", "other:", "--into", address, "--user", "limited", env=LOGIN)
+    with relay_to(node, b"PEXPIRETIME", lambda: node.admin("DW.ERASE", "KEY", "unrelated"), unknown=b"DW.ERASUREMARK") as address:
+        said = dabbawal("restore", "copy", "--keys", "other:", "--into", address)
     says(said, f"{KEYS} keys were missing", "If this command is killed")
 
 
-def a_user_who_may_not_ask_fails_after_the_last_write(node):
+def no_rule_turns_the_guard_off(node):
     node.start().set("customer:1", "old")
     copy_and_flush(node)
-    fail_without_the_guard(node, "restore", "copy", "--keys", "", "--into", denied="-dw.erased -dw.erasuremark")
+    add_user(node, "root")
+    add_user(node, "limited", "~*", "+@read", "+@write", "+time", "+role", "+select", "-dw.erased", "-dw.erasuremark", "-dw.unlesserased")
+    with relay_to(node, b"PEXPIRETIME", erase_customers(node)) as address:
+        said = dabbawal("restore", "copy", "--keys", "", "--into", address, "--user", "limited", env=LOGIN)
+    assert node.admin("GET", "customer:1") is None and "warning" not in said, said
 
 
 def a_replay_through_the_router_asks_again_after_a_restart(old, new):
@@ -252,6 +258,6 @@ play(a_replay_stops_writing_erased_keys, a_restore_of_keys_stops_writing_erased_
      a_replay_continues_where_the_primary_cannot_tell, a_restore_without_the_guard_fails_only_if_it_has_undone_an_erasure,
      the_guard_refuses_only_keys_that_were_erased_since_its_mark, the_guard_grants_no_permission,
      a_guarded_command_has_its_own_events_and_replies, a_restore_continues_where_the_primary_cannot_tell,
-     a_user_who_may_not_ask_fails_after_the_last_write, a_replay_without_the_guard_fails, a_refusal_leaves_the_token_unused,
+     no_rule_turns_the_guard_off, a_replay_without_the_guard_fails, a_refusal_leaves_the_token_unused,
      more_erasures_than_the_primary_remembers_are_not_missed, the_guard_sees_an_erasure_that_a_second_link_widens,
      a_replay_through_the_router_asks_again_after_a_restart)

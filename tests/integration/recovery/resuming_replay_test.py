@@ -47,6 +47,7 @@ def a_resumed_replay_writes_everything_once(old, new):
     says(said, 'may be written partly or not at all: "jobs"', "To continue it")
     assert 0 < new.call("LLEN", "jobs") < len(JOBS)
     new.set("string", "newer")
+    await_("the erasure", lambda: tool("erase", new.resp, "unrelated").returncode == 0)
     for target in (Router(new.processes, new).start(), new):
         last = resume(target, file, said)
         assert_written_once(new)
@@ -59,9 +60,28 @@ def an_erasure_in_between_moves_no_element(old, new):
     file = shutil.copy(diverge(old, new, write), "copy.blocks")
     said = interrupt(new, file)
     await_("the erasure", lambda: tool("erase", new.resp, "customer").returncode == 0)
-    says(resume(new, file, said), "1 commits were skipped", "may have written some of its other keys")
+    says(resume(new, file, said, code=1), "1 commits were skipped", "may have written some of their other keys")
     assert_written_once(new)
     assert new.call("GET", "customer") is None
+
+
+def a_transaction_that_the_purge_has_removed_is_reported(old, new):
+    """The purge also removes the stored replies of the interrupted replay, once they are a minute old."""
+    file = diverge(old, new, write)
+    said = interrupt(new, file)
+    new.stop().env = faked_clock(FAKETIME="+1h")
+    new.start()
+    await_("the erasure", lambda: tool("erase", new.resp, "customer", "--wait").returncode == 0)
+    says(resume(new, file, said, code=1), "may have written some of their other keys")
+    assert_written_once(new)
+
+
+def a_rejected_write_fails_the_resumed_replay(old, new):
+    file = diverge(old, new, write)
+    said = interrupt(new, file)
+    with relay_to(new, b"INCRBY", lambda: new.set("last", "no number")) as address:
+        said = dabbawal("diverged", "replay", file, "--to", address, "--resume", re.search(r"--resume (\S+)", said)[1], code=1)
+    says(said, '"last": cannot replay', "rejected 1 writes")
 
 
 def a_key_that_the_replay_has_created_still_counts_as_missing(old, new):
@@ -105,6 +125,17 @@ def a_user_without_tokens_is_told_whether_to_run_it_again(old, new):
     says(interrupt(new, file, *options, env=env), "Do not run it again", 'not written: "last"')
 
 
-play(a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
+def a_replay_that_only_lacks_its_tokens_must_not_run_again(old, new):
+    """A second replay would skip the writes with recorded tokens, and put the older value back."""
+    file = diverge(old, new, lambda node: node.pipeline("SET key older", ("DW.ONCE", node.call("DW.TOKEN"), "SET", "key", "newer")))
+    add_user(new, "root")
+    add_user(new, "limited", "~*", "+@all", "-dw.replayed")
+    said = dabbawal("diverged", "replay", file, "--to", new.resp, "--user", "limited", env={"DABBAWAL_PASSWORD": PASSWORD}, code=2)
+    says(said, "do not run the replay again")
+
+
+play(a_transaction_that_the_purge_has_removed_is_reported, a_rejected_write_fails_the_resumed_replay,
+     a_replay_that_only_lacks_its_tokens_must_not_run_again,
+     a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
      a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again,
      a_replay_works_after_the_clock_was_set_back)

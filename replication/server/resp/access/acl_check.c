@@ -79,7 +79,8 @@ enum denial acl_check_command(const struct user_record *u, const struct cmd *cmd
   const struct subcommand *sub = subcommand_of(cmd, spec);
   const unsigned asks = sub ? sub->rights : spec->rights, rights = asks & PERMS_ALL;
   if (asks_for_any_erasure(cmd, spec)) return ACL_ALLOWED;
-  if (u->command_rules_n && command_denied(u, catalog_entry(spec, sub))) return ACL_DENIED_COMMAND;
+  if (u->command_rules_n && !(asks & NEVER_DENIED) && command_denied(u, catalog_entry(spec, sub)))
+    return ACL_DENIED_COMMAND;
   if (asks & (ANYBODY | ANY_USER) || (asks & NODES_HAND_OVER && hands_over(u, cmd))) return ACL_ALLOWED;
   if (asks & READ_OR_WRITE) return user_has(u, PERM_READ) || user_has(u, PERM_WRITE) ? ACL_ALLOWED : ACL_DENIED_COMMAND;
   if (asks & (ON_CHANNELS | ON_PATTERNS)) return check_subscriptions(u, cmd, asks & ON_PATTERNS);

@@ -10,8 +10,6 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/writes/format_upgrade.h"
 
-#define GUARD "dw.unlesserased"
-
 static int look_up(struct admin_call *call) {
   struct erasure_filter *filter;
   struct last_erasure last;
@@ -33,20 +31,13 @@ static int look_up(struct admin_call *call) {
 }
 ADMIN_COMMAND(cmd_dw_erased) = {.run = look_up};
 
-/* A tool must learn before its first write whether it may use the mark. */
-static int check_permission(struct admin_call *call) {
-  const struct cmd sample = {3, (const uint8_t *[]){(const uint8_t *)GUARD, (const uint8_t *)"", (const uint8_t *)""},
-                             (size_t[]){strlen(GUARD), 0, 0}};
-  return auth_permits(call->c, &sample, resp_find(sample.argv[0], sample.argl[0])) ? DW_OK : ADMIN_REPLIED;
-}
-
 static int get_mark(struct admin_call *call) {
   dw_point mark;
   const int rc = erasures_mark(call->e, &mark);
   snprintf(call->ok, sizeof call->ok, "%" PRIu64 ":%" PRIu64, mark.epoch, mark.lsn);
   return rc;
 }
-ADMIN_COMMAND(cmd_dw_erasuremark) = {.parse = check_permission, .run = get_mark};
+ADMIN_COMMAND(cmd_dw_erasuremark) = {.run = get_mark};
 
 static bool parse_mark(const struct cmd *cmd, dw_point *mark) {
   const uint8_t *text = cmd->argv[1], *end = text + cmd->argl[1], *colon = memchr(text, ':', cmd->argl[1]);
@@ -110,8 +101,8 @@ static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.erased", -1, CMD_BAD_MULTI | CMD_SECRET, PERM_READ, cmd_dw_erased, NULL, ALL_KEYS, "dabbawal", "[key ...]", "Used by `dabbawal restore --keys` and `dabbawal diverged replay` to leave out erased keys. Returns a pair for each key: the id of the last erasure that covers it, and when that was recorded, in ms since the Unix epoch. Without such an erasure, the pair is an empty string and 0. Without keys, every user may run it, and it returns 1 if the node has any erasure, or else 0.", "Not in Redis."),
-    COMMAND("dw.erasuremark", 1, CMD_BAD_MULTI, PERM_READ, cmd_dw_erasuremark, NULL, NO_KEY, "dabbawal", "", "Returns a mark for `DW.UNLESSERASED`, and needs the permission for that command too. Call it before `DW.ERASED`.", "Not in Redis."),
-    COMMAND(GUARD, -3, CMD_WRITES | CMD_WRAPS | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_unlesserased, write_unless_erased, KEYS_FOUND_BY(guarded_keys), "dabbawal", "mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered one of them since `DW.ERASUREMARK` returned the mark. It needs the write permission on all of them, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write. Both errors leave an idempotency token unused, and a retry with the token may have another mark.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
+    COMMAND("dw.erasuremark", 1, CMD_BAD_MULTI, PERM_READ | NEVER_DENIED, cmd_dw_erasuremark, NULL, NO_KEY, "dabbawal", "", "Returns a mark for `DW.UNLESSERASED`. Call it before `DW.ERASED`.", "Not in Redis."),
+    COMMAND("dw.unlesserased", -3, CMD_WRITES | CMD_WRAPS | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE | NEVER_DENIED, cmd_dw_unlesserased, write_unless_erased, KEYS_FOUND_BY(guarded_keys), "dabbawal", "mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered one of them since `DW.ERASUREMARK` returned the mark. It needs the write permission on all of them, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write. Both errors leave an idempotency token unused, and a retry with the token may have another mark.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
 };
 /* clang-format on */
 COMMAND_LIST(erased_keys_commands, specs);
