@@ -44,18 +44,18 @@ struct write_request {
   dw_lsn after; /* once logged or decided, the request is answered when this LSN is applied */
 
   /* Used by conditional_write.c. */
-  write_decide_fn decide;  /* determines what to write, just before logging; NULL writes `body` */
-  void *plan;              /* the argument of `decide` */
-  bool made;               /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
-  bool decided;            /* nothing is logged, and `verdict` is the result */
-  bool behind_lock;        /* it waits only because an earlier write does (conditional/lock_waits.h) */
-  bool is_long;            /* it has exceeded the leader's budget (conditional/long_write.h) */
-  uint8_t expiry_restarts; /* of such a write */
+  write_decide_fn decide; /* determines what to write, just before logging; NULL writes `body` */
+  void *plan;             /* the argument of `decide` */
+  bool made;              /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
+  bool decided;           /* nothing is logged, and `verdict` is the result */
+  bool behind_lock;       /* it waits only because an earlier write does (conditional/lock_waits.h) */
+  bool is_long;           /* it has exceeded the leader's budget (conditional/long_write.h) */
   int verdict;
   size_t made_at;
   dw_token lock_holder;          /* of the lock for which it has last waited, or all zero */
   struct long_write *long_write; /* its current attempt on a worker, or NULL */
   uint64_t wanted_hash;          /* of the key that has ended its last attempt, or 0 */
+  uint64_t allowed_ms;           /* for its next attempt, if a key has expired during an earlier one; or 0 */
 
   int rc;
   enum error_reason reason;

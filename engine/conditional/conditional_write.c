@@ -8,6 +8,8 @@
 #include "engine/conditional/key_waits_internal.h"
 #include "wal/base/status.h"
 
+#define TRACKED_OPS 4096u /* of a long write with more operations, only the keys are tracked */
+
 /* ---- deciding one write ---------------------------------------------------------------------------- */
 
 static bool any_locks(const struct conditional_writes *x) {
@@ -157,7 +159,7 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
   size_t n = r->body_bytes - r->ext_bytes;
   struct conditional_writes *x = e->conditional_writes;
   if (body || request_own_body(e, r, &body, &n) == DW_OK) {
-    tracking_add_body(x->logged, lsn, body, n);
+    (r->long_write && r->ops > TRACKED_OPS ? tracking_add_keys : tracking_add_body)(x->logged, lsn, body, n);
     if (wakes) wait_table_note(&x->writes, body, n);
   } else { /* no memory to decompress it; lookups wait until it is applied */
     recent_writes_clear(x->logged, lsn);

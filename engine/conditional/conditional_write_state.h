@@ -15,6 +15,7 @@
 #include "engine/conditional/wait_table.h"
 
 #define TRACKING_IDLE_NS 600000000000ull /* tracking stops after this long without use */
+#define KEPT_VALUE_BYTES 4096u /* larger values are not tracked; a write that reads one waits until it is applied */
 
 /* Only the holder of the log role uses these fields, except for `asked` and the two tables. */
 struct conditional_writes {
@@ -69,6 +70,8 @@ struct write_view {
  * has written. The epoch reveals such a change if the log happens to end at the same LSN. */
 int tracking_sync_with_log(dw_engine *, const struct conditional_group *);
 void tracking_add_body(struct recent_writes *, dw_lsn, const uint8_t *body, size_t n);
+/* The same without the elements of collections, which would take long and push out other writes. */
+void tracking_add_keys(struct recent_writes *, dw_lsn, const uint8_t *body, size_t n);
 
 /* Returns the request's own operations. For a large write that was built in advance, they may exist only in its block,
  * and are then valid until the next call. */

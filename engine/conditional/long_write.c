@@ -12,7 +12,6 @@
 /* Without a free slot the budget is larger, so that a write that is just over it need not wait for very long ones. */
 #define BUDGET_WITHOUT_SLOT_NS 20000000u
 #define FIRST_WORKER_NUMBER (1ull << 32) /* no commit has that many operations */
-#define EXPIRY_RESTARTS_MAX 2u           /* keys may expire during every attempt */
 
 #define EACH_WRITE(w, l)                                                                                               \
   for (const struct long_slot *slot_ = (l)->slots; slot_ < (l)->slots + LONG_WRITES_MAX; slot_++)                      \
@@ -266,6 +265,7 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .awaited_lsn = x->partial || !write_view_tag(v) ? v->lsn - 1 : 0,
                                      .reserved_hash = r->wanted_hash,
                                      .failed_changes = x->locks.failed_changes,
+                                     .allowed_ms = r->allowed_ms,
                                      .turn = *v->turn,
                                      .out.tag = write_view_tag(v),
                                      .request = r};
@@ -276,15 +276,21 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
   return wait_for(v, LONG_WAIT_FOR_OWN_WORKER, r->number);
 }
 
+/* A key may still expire while the result of a timely attempt is handed over, as it may during any commit. */
 static bool has_read_expired_key(const struct write_view *v, const struct long_write *w) {
-  return v->request->expiry_restarts < EXPIRY_RESTARTS_MAX &&
-         deadline_passed(w->first_deadline_ms, write_view_now_ms(v));
+  return w->took_ms > w->allowed_ms && deadline_passed(w->first_deadline_ms, write_view_now_ms(v));
+}
+
+/* This happens only if the clock has been set back. */
+static bool has_hidden_live_key(const struct write_view *v, const struct long_write *w) {
+  return w->last_hidden_ms >= write_view_now_ms(v);
 }
 
 /* After a failed append, the worker may have missed a prepared transaction's lock that was only seemingly released. */
 static bool must_restart(const struct write_view *v, const struct long_write *w) {
   return w->needs_restart || w->out.tag != write_view_tag(v) ||
-         w->failed_changes != engine_key_locks(v->e)->failed_changes || (w->rc == DW_OK && has_read_expired_key(v, w));
+         w->failed_changes != engine_key_locks(v->e)->failed_changes ||
+         (w->rc == DW_OK && (has_read_expired_key(v, w) || has_hidden_live_key(v, w)));
 }
 
 void long_write_discard(dw_engine *e, struct write_request *r) {
@@ -298,7 +304,7 @@ void long_write_discard(dw_engine *e, struct write_request *r) {
 static int restart(struct write_view *v, const struct long_write *w, write_decide_fn work, void *arg) {
   const dw_token awaited = w->awaited;
   v->request->wanted_hash = w->wanted_hash;
-  if (!w->needs_restart && has_read_expired_key(v, w)) v->request->expiry_restarts++;
+  if (!w->needs_restart) v->request->allowed_ms = has_read_expired_key(v, w) ? 2 * w->took_ms : 0;
   long_write_discard(v->e, v->request);
   engine_lock(v->e);
   const bool waits = key_locks_are_held(v->e, &awaited);

@@ -4,8 +4,11 @@
  *
  * The worker's view locks each key before it reads it, waits until the key's earlier writes are applied, and then reads
  * the store. Other writes of a locked key wait (lock_waits.h), and so do later writes of the same client. Nothing that
- * the worker has read can therefore change before its result is logged. The locks exist only in memory. Time stands
- * still for the worker, so it starts again if a key that it has read has expired meanwhile.
+ * the worker has read can therefore change before its result is logged. The locks exist only in memory.
+ *
+ * Time stands still for the worker, so it starts again if a key that it has read has expired meanwhile. The next
+ * attempt is allowed twice as much time. It treats the keys that expire within that time as missing, and waits until
+ * they are. So it ends even if keys expire all the time, and its result is true at the moment when it ends.
  *
  * If two long writes want the same key, the older one waits and the younger one starts again once the key is free. An
  * engine without threads has no long writes. */

@@ -68,7 +68,8 @@ REQUIRES_MU void long_write_let_go(dw_engine *, struct write_request *);
 
 /* Locks the key or range for reading, and waits until the store is up to date. `logged_key` includes the namespace. */
 int long_write_lock(struct write_view *, const struct key_lock *, const uint8_t *logged_key);
-void long_write_note_deadline(struct write_view *, uint64_t deadline_ms); /* of a key that it has read, or 0 */
+uint64_t long_write_expiry_ms(const struct write_view *); /* the time by which stored keys count as expired */
+void long_write_note_deadline(struct write_view *, uint64_t deadline_ms); /* of a key that it has met, or 0 */
 /* Call these around a use of the trigger. If the first returns false, the answer does not matter. */
 bool long_write_begin_reading(struct write_view *);
 void long_write_end_reading(struct write_view *);

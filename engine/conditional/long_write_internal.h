@@ -17,6 +17,7 @@ struct long_write {
   dw_lsn awaited_lsn;      /* recent writes may lack the writes up to this LSN, or it may be the upgrade to format 2 */
   uint64_t reserved_hash;  /* of the key that has ended its last attempt, or 0 */
   uint64_t failed_changes; /* of the prepared locks, when it began */
+  uint64_t allowed_ms;     /* keys that expire within this time from `turn` count as missing */
   struct conditional_group turn; /* only the time, the epoch and `written` are used */
 
   /* `long_writes.mu` guards these. Only the worker changes `locks`. */
@@ -28,10 +29,12 @@ struct long_write {
   struct buf increments;
   int rc;
   struct dw_message error;
-  uint64_t first_deadline_ms; /* of the keys that it has read, or 0 */
-  bool needs_restart;         /* it must start again */
-  uint64_t wanted_hash;       /* of the key that an older long write holds, or 0 */
-  dw_token awaited;           /* the holder of the lock that it has met */
+  uint64_t first_deadline_ms; /* of the keys that it has found, or 0 */
+  uint64_t last_hidden_ms;    /* the latest expiry time of the keys that it has counted as missing, or 0 */
+  uint64_t took_ms;
+  bool needs_restart;   /* it must start again */
+  uint64_t wanted_hash; /* of the key that an older long write holds, or 0 */
+  dw_token awaited;     /* the holder of the lock that it has met */
 
   /* The engine's mutex guards these. */
   struct write_request *request; /* NULL once the request no longer refers to this struct */

@@ -98,16 +98,43 @@ static int lock_written_keys(struct write_view *v) {
   return rc;
 }
 
-void long_write_note_deadline(struct write_view *v, uint64_t deadline_ms) {
-  uint64_t *first = &v->worker->first_deadline_ms;
-  if (deadline_ms && (!*first || deadline_ms < *first)) *first = deadline_ms;
+/* ---- time ------------------------------------------------------------------------------------------ */
+
+uint64_t long_write_expiry_ms(const struct write_view *v) {
+  return write_view_now_ms(v) + v->worker->allowed_ms;
 }
+
+void long_write_note_deadline(struct write_view *v, uint64_t deadline_ms) {
+  struct long_write *w = v->worker;
+  if (deadline_passed(deadline_ms, long_write_expiry_ms(v)))
+    w->last_hidden_ms = greatest(w->last_hidden_ms, deadline_ms);
+  else
+    w->first_deadline_ms = earlier_expiry(w->first_deadline_ms, deadline_ms);
+}
+
+/* The wall clock may run slightly slower than the monotonic one. */
+static int await_hidden_keys(struct write_view *v) {
+  const uint64_t began_ms = write_view_now_ms(v), hidden_ms = v->worker->last_hidden_ms;
+  if (hidden_ms < began_ms) return DW_OK;
+  const uint64_t until_ns = v->turn->now_ns + (hidden_ms - began_ms + 2) * 1001000u;
+  int rc = DW_OK;
+  for (uint64_t now_ns; rc == DW_OK && (now_ns = engine_now_ns(v->e)) < until_ns; rc = write_view_step(v)) {
+    engine_lock(v->e);
+    pipeline_wait_moved(v->e, least(until_ns, now_ns + POLL_NS));
+    engine_unlock(v->e);
+  }
+  return rc;
+}
+
+/* ---- running --------------------------------------------------------------------------------------- */
 
 void long_write_work(dw_engine *e, struct long_write *w) {
   C_LOCALE_GUARD;
   struct write_view v = {.e = e, .turn = &w->turn, .lsn = w->turn.written + 1, .out = &w->out, .worker = w};
   w->rc = w->work(w->arg, &v, &w->out);
   if (w->rc == DW_OK) w->rc = lock_written_keys(&v);
+  w->took_ms = (engine_now_ns(e) - w->turn.now_ns) / 1000000u + 1;
+  if (w->rc == DW_OK) w->rc = await_hidden_keys(&v);
   if (w->rc) w->error = dw_error_keep();
   w->needs_restart |= v.waits_for != 0;
   recent_writes_destroy(v.own_writes);

@@ -165,9 +165,9 @@ static void make_space(struct recent_writes *t, uint32_t n) {
   }
 }
 
-void recent_writes_add(struct recent_writes *t, dw_lsn lsn, const struct wal_op *op) {
+static inline void add(struct recent_writes *t, dw_lsn lsn, const struct wal_op *op, bool keeps) {
   struct recent_write c = {.lsn = lsn, .klen = op->klen, .vlen = op->vlen, .type = op->type};
-  c.kept = op->type == OP_DELETE_RANGE || (op->type == OP_PUT && op->vlen <= t->value_bytes);
+  c.kept = op->type == OP_DELETE_RANGE || (op->type == OP_PUT && keeps);
   c.hash = op->type == OP_DELETE_RANGE ? 0 : key_hash(op->key, op->klen);
   make_space(t, bytes_of(&c));
   if (!fits(t, bytes_of(&c))) {
@@ -181,6 +181,14 @@ void recent_writes_add(struct recent_writes *t, dw_lsn lsn, const struct wal_op 
   t->head = c.at + bytes_of(&c);
   *change_at(t, t->end) = c;
   link_in(t, t->end++);
+}
+
+void recent_writes_add(struct recent_writes *t, dw_lsn lsn, const struct wal_op *op) {
+  add(t, lsn, op, op->vlen <= t->value_bytes);
+}
+
+void recent_writes_add_key(struct recent_writes *t, dw_lsn lsn, const struct wal_op *op) {
+  add(t, lsn, op, false);
 }
 
 const uint8_t *recent_writes_value(const struct recent_writes *t, const struct recent_write *c) {

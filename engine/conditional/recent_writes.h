@@ -34,6 +34,7 @@ void recent_writes_destroy(struct recent_writes *);
 void recent_writes_clear(struct recent_writes *, dw_lsn floor);
 /* Adds an operation. LSNs must not decrease. If memory is short, drops old entries instead of failing. */
 void recent_writes_add(struct recent_writes *, dw_lsn, const struct wal_op *);
+void recent_writes_add_key(struct recent_writes *, dw_lsn, const struct wal_op *); /* the same, but keeps no value */
 dw_lsn recent_writes_floor(const struct recent_writes *); /* writes up to this LSN are not tracked */
 size_t recent_writes_bytes(const struct recent_writes *); /* the memory in use */
 

@@ -6,12 +6,18 @@
 #include "engine/conditional/conditional_write_state.h"
 #include "wal/base/status.h"
 
-#define KEPT_VALUE_BYTES 4096u /* larger values are not tracked; a write that reads one waits until it is applied */
-
 void tracking_add_body(struct recent_writes *t, dw_lsn lsn, const uint8_t *body, size_t n) {
   struct wal_op op;
   size_t at = 0;
   while (body_next_op(body, n, &at, &op) == DW_OK) recent_writes_add(t, lsn, &op);
+}
+
+/* Elements are reached only through their key. A write that reads such a key finds no value, and so waits until the
+ * store has the commit. */
+void tracking_add_keys(struct recent_writes *t, dw_lsn lsn, const uint8_t *body, size_t n) {
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(body, n, &at, &op) == DW_OK;)
+    if (op.key[0] != NS_ELEMENTS) (ns_is_database(op.key[0]) ? recent_writes_add_key : recent_writes_add)(t, lsn, &op);
 }
 
 static int record_block(struct recent_writes *t, const struct wal_block *b, struct buf *scratch) {

@@ -43,15 +43,15 @@ struct seeing {
   write_view_value_fn see;
   void *arg;
   bool any_type;
-  uint64_t deadline_ms; /* of the value that was found */
+  uint64_t deadline_ms; /* of the stored value, also if it has expired */
 };
 
 static int see_stored(void *arg, const char *val, size_t n) {
   struct seeing *s = arg;
   struct value_head head = {0};
   const size_t skip = value_tagged(s->tag, val, n) ? value_head_get(s->tag, val, n, &head) : 0;
-  if (deadline_passed(head.deadline_ms, s->now_ms)) return DW_NOT_FOUND;
   s->deadline_ms = head.deadline_ms;
+  if (deadline_passed(head.deadline_ms, s->now_ms)) return DW_NOT_FOUND;
   if (head.type && !s->any_type) return value_wrong_type(head.type);
   return s->see(s->arg, &head, val + skip, n - skip);
 }
@@ -81,7 +81,7 @@ static int find_own_write(struct write_view *v, const uint8_t *key, size_t klen,
  * from there avoids ending the group, which costs a sync. Returns false if the value is not available. */
 static bool find_in_group(const struct write_view *v, const struct recent_write *c, const uint8_t *key,
                           struct wal_op *put) {
-  if (!v->reads_group || c->lsn <= v->turn->written) return false;
+  if (!v->reads_group || c->lsn <= v->turn->written || c->vlen <= KEPT_VALUE_BYTES) return false;
   const struct write_request *r = v->kept->head;
   for (dw_lsn lsn = v->turn->written + 1; lsn < c->lsn; lsn++) r = r->next;
   const uint8_t *body = r->made ? v->e->conditional_writes->bodies.data + r->made_at : r->body;
@@ -95,11 +95,13 @@ static bool find_in_group(const struct write_view *v, const struct recent_write 
 static inline int look_in_store(struct write_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
   unsigned ticket;
   struct store *store = store_enter(v->e, &ticket);
+  store_reads.avoids_slow_disk = write_view_may_move(v);
   store_reads.prefetched = v->prefetched;
   const int rc = store->ops->look(store, key, klen, see_stored, s);
+  store_reads.avoids_slow_disk = false;
   store_reads.prefetched = NULL;
   store_leave(v->e, ticket);
-  return rc;
+  return rc == DW_WOULD_BLOCK && write_view_may_move(v) ? write_view_expect_long(v) : rc;
 }
 
 /* The lock on a collection's key also covers its elements, and hints never change. */
@@ -109,9 +111,11 @@ static int look_on_worker(struct write_view *v, const uint8_t *key, size_t klen,
   if (ns_is_database(key[0]))
     rc = long_write_lock(v, &(struct key_lock){.ns = key[0], .key = {key + 1, klen - 1}}, key);
   else if (key[0] != NS_ELEMENTS && key[0] != NS_DEADLINES)
-    rc = dw_fail(DW_INVALID, "nothing was done: this command takes too long to be used together with the others");
+    rc = dw_fail(DW_INVALID, "nothing was done: a transaction that takes long enough to move to a worker cannot use "
+                             "reservations or administrative commands; send those separately");
   if (rc == DW_OK) rc = find_own_write(v, key, klen, &c);
   if (rc || c) return rc ? rc : see_change(v->own_writes, c, s);
+  s->now_ms = long_write_expiry_ms(v);
   rc = look_in_store(v, key, klen, s);
   long_write_note_deadline(v, s->deadline_ms);
   return rc;
@@ -196,7 +200,9 @@ int write_view_key_snapshot(struct write_view *v, uint8_t ns, dw_snapshot **out)
                                 : DW_OK;
   if (rc == DW_OK) rc = lock_read(v, LOCK_RANGE, ns, "", 0);
   if (rc) return rc;
-  rc = snapshot_of_logged_keys(v->e, v->worker ? NULL : x->logged, v->out, ns, write_view_now_ms(v), &waits_for, out);
+  const uint64_t now_ms = v->worker ? long_write_expiry_ms(v) : write_view_now_ms(v);
+  if (v->worker) long_write_note_deadline(v, now_ms - 1); /* the snapshot may hide any key that expires until then */
+  rc = snapshot_of_logged_keys(v->e, v->worker ? NULL : x->logged, v->out, ns, now_ms, &waits_for, out);
   v->unsettled = true;
   return waits_for ? not_yet(v, waits_for) : rc;
 }

@@ -41,6 +41,11 @@ static inline bool deadline_passed(uint64_t deadline_ms, uint64_t now_ms) {
   return deadline_ms && now_ms > deadline_ms;
 }
 
+/* Returns the earlier of two expiry times, where 0 means never. */
+static inline uint64_t earlier_expiry(uint64_t a_ms, uint64_t b_ms) {
+  return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms;
+}
+
 /* Returns true if the value begins with the tag. A tag of 0 means that the cluster has none yet. */
 static inline bool value_tagged(uint64_t tag, const void *val, size_t n) {
   return tag && n >= sizeof tag && memcmp(val, &tag, sizeof tag) == 0;

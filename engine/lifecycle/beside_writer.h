@@ -11,8 +11,8 @@ struct read_attempts {
   unsigned count, same_errors;
   struct dw_message last_error;
 };
-/* Call after a failed attempt, while this thread has its error. Returns the nanoseconds to wait before the next attempt,
- * or 0 if the error has persisted and is therefore damage. */
+/* Call after a failed attempt, while this thread has its error. Returns the nanoseconds to wait before the next
+ * attempt, or 0 if the error has persisted and is therefore damage. */
 uint64_t read_attempts_next_pause(struct read_attempts *);
 
 /* Opens the files of the directory's store for reading, and sleeps between attempts. The caller closes the store. */

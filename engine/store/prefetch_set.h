@@ -50,12 +50,13 @@ struct store_reads {
    * They may also fail although the data is cached. */
   bool memory_only;
   const struct prefetch_set *prefetched; /* may be NULL */
+  bool avoids_slow_disk; /* `look` acts as with memory_only while reads of files have lately been slow */
 };
 extern _Thread_local struct store_reads store_reads;
 
 /* Call these two around reads that must not wait for the disk. The set may be NULL. */
 static inline void memory_reads_begin(const struct prefetch_set *prefetched) {
-  store_reads = (struct store_reads){true, prefetched};
+  store_reads = (struct store_reads){.memory_only = true, .prefetched = prefetched};
 }
 static inline void memory_reads_end(void) {
   store_reads = (struct store_reads){0};

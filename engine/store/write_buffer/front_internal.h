@@ -43,10 +43,11 @@ struct front {
   /* Changes before each store write, and is odd during one that bypasses the buffer. No two stores of a process share a
    * value, so it also serves as the version of a prefetch_entry. */
   atomic_uint_fast64_t sent;
-  uint32_t sort_from; /* the job sorts the active memtable once it has this many entries */
-  bool many_runs;     /* an iterator found runs that should be merged */
-  int rc;             /* the error if the store refused the last write */
-  bool there;         /* `job` is running or scheduled */
+  atomic_uint_fast64_t file_read_ns; /* the moving average of lookups that may read a file */
+  uint32_t sort_from;                /* the job sorts the active memtable once it has this many entries */
+  bool many_runs;                    /* an iterator found runs that should be merged */
+  int rc;                            /* the error if the store refused the last write */
+  bool there;                        /* `job` is running or scheduled */
   struct thread_pool_job job;
   struct thread_pool_job flusher; /* runs asynchronous flushes */
   bool flushing;

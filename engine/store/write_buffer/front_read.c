@@ -6,10 +6,13 @@
 #include "engine/store/run.h"
 #include "engine/store/write_buffer/front_internal.h"
 #include "wal/base/index/key_hash.h"
+#include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 /* The key is not in memory, so the store's files must be read. */
 #define ASK_FILES (-1)
+#define SLOW_READ_NS 400000ull /* for faster reads, the hand-over to another thread would cost more than it saves */
 
 /* The engine reads its own metadata only once, so it is not cached. Expiry hints and feed consumers are exceptions. */
 static bool is_for_cache(const struct front *f, const void *key, size_t klen) {
@@ -89,6 +92,20 @@ static void chunk_full(struct front *f) {
   pthread_mutex_unlock(&f->mu);
 }
 
+/* A thread may be preempted in a read, so it takes several slow reads to raise the average. Updates may get lost. */
+static int look_in_files(struct front *f, const void *key, size_t klen, struct seen *seen) {
+  const uint64_t average_ns = atomic_load_explicit(&f->file_read_ns, memory_order_relaxed);
+  const bool was_memory_only = store_reads.memory_only;
+  store_reads.memory_only |= store_reads.avoids_slow_disk && average_ns > SLOW_READ_NS;
+  const uint64_t began_ns = store_reads.memory_only ? 0 : monotonic_ns();
+  const int rc = f->under->ops->look(f->under, key, klen, see_file, seen);
+  store_reads.memory_only = was_memory_only;
+  if (!began_ns) return rc;
+  const uint64_t took_ns = least(monotonic_ns() - began_ns, 4 * SLOW_READ_NS);
+  atomic_store_explicit(&f->file_read_ns, average_ns - average_ns / 16 + took_ns / 16, memory_order_relaxed);
+  return rc;
+}
+
 /* Reads a key from the underlying store. */
 static int look_under(struct front *f, uint64_t hash, const void *key, size_t klen, store_see_fn see, void *arg) {
   struct seen seen = {.see = see, .arg = arg, .hash = hash, .key = key, .klen = klen};
@@ -96,7 +113,7 @@ static int look_under(struct front *f, uint64_t hash, const void *key, size_t kl
     seen.front = f;
     seen.ticket = row_cache_ticket(f->cache, hash);
   }
-  int rc = f->under->ops->look(f->under, key, klen, see_file, &seen);
+  int rc = look_in_files(f, key, klen, &seen);
   if (rc == DW_WOULD_BLOCK) return rc;
   if (rc == DW_NOT_FOUND && !seen.there) keep(&seen, NULL);
   large_values_note_key(f->large, key, klen, seen.n); /* the value may predate the hints, or come from a checkpoint */

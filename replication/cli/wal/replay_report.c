@@ -18,7 +18,8 @@ void replay_print_key(const struct replay_report *r, const struct group_op *op) 
 }
 
 /* Decides on an increment and reports it. It is skipped if the current value is not an integer or would overflow. */
-static void report_increment(struct replay_report *r, struct group_op *op, bool there, const struct resp_reader *reply) {
+static void report_increment(struct replay_report *r, struct group_op *op, bool there,
+                             const struct resp_reader *reply) {
   int64_t now = 0, delta = 0, sum = 0;
   (void)counter_parse((const char *)r->bytes.data + op->val, op->vlen, &delta);
   const bool number =
@@ -68,8 +69,8 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
   bool leave = !same && r->options->only_missing && (there || !put);
   op->write = !same && !leave;
   const char *would = leave || !r->options->dry_run ? "" : "would be ", *action = leave ? "skipped"
-                                                                         : put ? "replaced"
-                                                                               : "deleted";
+                                                                                  : put ? "replaced"
+                                                                                        : "deleted";
   r->same += same;
   r->left += leave;
   r->written += op->write && r->options->dry_run; /* a real write is counted when its reply arrives */
@@ -123,6 +124,9 @@ void replay_report_collection(struct replay_report *r, struct group_op *op, cons
   else if (!changes)
     printf("nothing to do\n");
   else
-    printf("%s%s\n", r->options->dry_run ? "would be " : "", !op->there ? "created" : l->replaces ? "replaced" : "merged");
+    printf("%s%s\n", r->options->dry_run ? "would be " : "",
+           !op->there    ? "created"
+           : l->replaces ? "replaced"
+                         : "merged");
   if (l->skipped) report_skipped(r, op);
 }

@@ -81,7 +81,7 @@ enum cmd_flags {
   CMD_WALKS = 256,    /* iterates over a database, so it may take long */
   CMD_FORMAT_2 = 512, /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
   CMD_DUMPS = 2048,   /* exports the key in argument 1, so the residency rules apply */
-  CMD_WRAPS = 4096,   /* its key command runs the command that begins at argument 2 */
+  CMD_WRAPS = 4096,   /* its key command is a check; unless that replies, the command at argument 2 runs */
   CMD_SCRIPT = 1024   /* runs a script, which may access any key; argument 2 is the number of declared keys */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)

@@ -77,8 +77,7 @@ static enum handled cmd_dw_unlesserased(struct conn *c, const struct cmd *cmd) {
 }
 
 /* Scripts are refused, because they would skip the handler's checks of the inner command. */
-static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
-  const struct cmd inner = guarded_command(cmd);
+static int refuse_if_erased(struct key_command *e, const struct cmd *cmd) {
   const struct key_range keys = guarded_keys(cmd);
   enum recent_verdict verdict = NOT_ERASED_SINCE;
   dw_point mark = {0};
@@ -90,8 +89,9 @@ static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
     const int rc = recent_erasures_check(e->log, mark, (struct slice){cmd->argv[i], cmd->argl[i]}, &verdict);
     if (rc) return rc;
   }
-  if (verdict == NOT_ERASED_SINCE) return key_command_of(&inner)(e, &inner);
+  if (verdict == NOT_ERASED_SINCE) return DW_OK;
   e->job->was_refused = true;
+  e->job->news.len = 0;
   if (verdict == ERASED_SINCE) return resp_error(e->reply, "ERASED nothing was written, because a key has been erased");
   return resp_error(
       e->reply,
@@ -102,7 +102,7 @@ static int write_unless_erased(struct key_command *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("dw.erased", -1, CMD_BAD_MULTI | CMD_SECRET, PERM_READ, cmd_dw_erased, NULL, ALL_KEYS, "dabbawal", "[key ...]", "Used by `dabbawal restore --keys` and `dabbawal diverged replay` to leave out erased keys. Returns a pair for each key: the id of the last erasure that covers it, and when that was recorded, in ms since the Unix epoch. Without such an erasure, the pair is an empty string and 0. Without keys, every user may run it, and it returns 1 if the node has any erasure, or else 0.", "Not in Redis."),
     COMMAND("dw.erasuremark", 1, CMD_BAD_MULTI, PERM_READ | NEVER_DENIED, cmd_dw_erasuremark, NULL, NO_KEY, "dabbawal", "", "Returns a mark for `DW.UNLESSERASED`. Call it before `DW.ERASED`.", "Not in Redis."),
-    COMMAND("dw.unlesserased", -3, CMD_WRITES | CMD_WRAPS | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE | NEVER_DENIED, cmd_dw_unlesserased, write_unless_erased, KEYS_FOUND_BY(guarded_keys), "dabbawal", "mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered one of them since `DW.ERASUREMARK` returned the mark. It needs the write permission on all of them, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write. Both errors leave an idempotency token unused, and a retry with the token may have another mark.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
+    COMMAND("dw.unlesserased", -3, CMD_WRITES | CMD_WRAPS | CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE | NEVER_DENIED, cmd_dw_unlesserased, refuse_if_erased, KEYS_FOUND_BY(guarded_keys), "dabbawal", "mark command [arg [arg ...]]", "Runs a command that writes named keys, unless an erasure has covered one of them since `DW.ERASUREMARK` returned the mark. It needs the write permission on all of them, and never blocks. The error for an erased key is `ERASED`. After a restart, a failover or about 1,000 erasures, the error can be `RECHECK`: get a new mark, ask `DW.ERASED` again and repeat the write. Both errors leave an idempotency token unused, and a retry with the token may have another mark.", "Not in Redis. It cannot wrap a script, `DW.ONCE` or a reservation, and cannot run in a script or a transaction."),
 };
 /* clang-format on */
 COMMAND_LIST(erased_keys_commands, specs);

@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <stdlib.h>
 
+#include "engine/conditional/long_write.h"
 #include "replication/server/resp/blocking/waiter.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/writes/format_upgrade.h"
@@ -49,13 +50,18 @@ int key_block(struct key_command *e, const struct block_request *request) {
     }
     w->has_request = true;
   }
-  if (w) w->found_nothing = true;
+  return w ? key_block_again(e) : resp_nil_array(e->reply, e->proto);
+}
+
+int key_block_again(struct key_command *e) {
+  e->has_blocked = e->waiter->found_nothing = true;
   return resp_nil_array(e->reply, e->proto);
 }
 
+/* A command on a worker has left its queues, so it must look at all of its keys before it waits again. */
 size_t key_woken_by(const struct key_command *e) {
   const struct waiter *w = e->waiter;
-  if (!w || !w->wait.woken_by) return 0;
+  if (!w || !w->wait.woken_by || (e->log && write_view_on_worker(e->log))) return 0;
   return w->request.first_key + (w->wait.woken_by > w->request.keys ? 0 : w->wait.woken_by - 1);
 }
 

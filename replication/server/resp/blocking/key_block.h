@@ -28,6 +28,7 @@ struct block_request {
  * a script, that is the reply at once. Call it before appending to the reply, and with the same request in each run.
  * What the command has written is committed before it starts to wait. */
 int key_block(struct key_command *, const struct block_request *);
+int key_block_again(struct key_command *); /* for the log leader, after the command has called key_block on a worker */
 static inline bool key_may_block(const struct key_command *e) {
   return e->waiter != NULL;
 }

@@ -48,6 +48,7 @@ struct key_command {
   struct counter_deltas *sums;      /* in log order: what key_put_incremented has recorded */
   long long keys_walked;            /* how many keys the job's KEYS, SCAN, DBSIZE and RANDOMKEY have examined */
   struct waiter *waiter;            /* NULL: the command may not wait for keys (blocking/key_block.h) */
+  bool has_blocked;                 /* it has asked that waiter to wait */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read or write. Returns DW_OK,

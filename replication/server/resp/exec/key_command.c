@@ -14,6 +14,7 @@
 #include "replication/server/config/event_classes.h"
 #include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/access/auth.h"
+#include "replication/server/resp/blocking/key_block.h"
 #include "replication/server/resp/collection_commands/collection_context.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn.h"
@@ -305,6 +306,8 @@ void key_command_end(struct key_command *e) {
 struct long_job {
   enum resp_proto proto;
   size_t room, bytes_needed;
+  struct waiter *waiter;
+  bool has_blocked;
   struct buf reply;
 };
 
@@ -357,6 +360,7 @@ void job_attach(struct job *j, struct conn *c) {
   j->db = c->db;
   j->server = c->s;
   j->routed = c->routed;
+  j->wraps = !j->array && c->current.spec->flags & CMD_WRAPS;
   j->stream = &c->write_stream;
   j->scripts = c->s->scripts;
   j->channels = c->s->delivery.channels;
@@ -422,7 +426,8 @@ static int run_commands(struct job *j, struct key_command *e) {
   e->sums = e->log ? &sums : NULL;
   int rc = j->array ? resp_array(e->reply, j->count) : DW_OK;
   for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {
-    const struct cmd cmd = job_command(j, k);
+    struct cmd cmd = job_command(j, k);
+    if (j->wraps && e->log) cmd = cmd_unwrap(cmd, resp_find(cmd.argv[0], cmd.argl[0]));
     const key_command_fn key_command = key_command_of(&cmd);
     const size_t before = e->reply->len;
     if (j->merged_bytes && !e->room) e->bytes_needed = 0; /* the limit on a reply applies to each merged command */
@@ -441,16 +446,31 @@ static int run_commands(struct job *j, struct key_command *e) {
   return rc;
 }
 
+/* The log leader checks these each time, also when it takes over a worker's result. The job ends if *replied is set. */
+static int check_conditions(struct job *j, struct key_command *e, bool *replied) {
+  int rc = job_watched(j, e->log);
+  if (rc || !j->wraps) return rc;
+  const struct cmd cmd = job_command(j, 0);
+  e->reply->len = 0;
+  e->job = j;
+  rc = key_command_of(&cmd)(e, &cmd);
+  *replied = e->reply->len != 0;
+  return rc;
+}
+
 int job_run(struct job *j, struct key_command *e) {
-  const int rc = e->log ? job_watched(j, e->log) : DW_OK;
-  return rc ? rc : run_commands(j, e);
+  bool replied = false;
+  const int rc = e->log ? check_conditions(j, e, &replied) : DW_OK;
+  return rc || replied ? rc : run_commands(j, e);
 }
 
 static int run_on_worker(void *job, struct write_view *v, dw_batch *out) {
   struct long_job *l = ((struct job *)job)->long_job;
-  struct key_command e = {.proto = l->proto, .reply = &l->reply, .log = v, .out = out, .room = l->room};
+  struct key_command e = {
+      .proto = l->proto, .reply = &l->reply, .log = v, .out = out, .room = l->room, .waiter = l->waiter};
   const int rc = run_commands(job, &e);
   l->bytes_needed = e.bytes_needed;
+  l->has_blocked = e.has_blocked;
   key_command_end(&e);
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(l->reply.len) : rc;
 }
@@ -459,20 +479,21 @@ static int run_on_worker(void *job, struct write_view *v, dw_batch *out) {
 static int run_long(struct job *j, struct key_command *e) {
   if (!j->long_job) {
     if (!(j->long_job = malloc(sizeof *j->long_job))) return dw_fail_nomem(sizeof *j->long_job);
-    *j->long_job = (struct long_job){.proto = e->proto, .room = e->room};
+    *j->long_job = (struct long_job){.proto = e->proto, .room = e->room, .waiter = e->waiter};
   }
   buf_free(e->reply);
   e->bytes_needed = 0;
   const int rc = write_view_run_long(e->log, e->out, run_on_worker, j);
   if (rc) return rc;
   e->bytes_needed = j->long_job->bytes_needed;
+  if (j->long_job->has_blocked) return key_block_again(e);
   return resp_raw(e->reply, j->long_job->reply.data, j->long_job->reply.len);
 }
 
 int job_run_movable(struct job *j, struct key_command *e) {
-  if (e->waiter) return job_run(j, e); /* only the leader can make it wait for keys */
-  int rc = job_watched(j, e->log);
-  if (rc) return rc;
+  bool replied = false;
+  int rc = check_conditions(j, e, &replied);
+  if (rc || replied) return rc;
   if (write_view_begin_short(e->log)) rc = run_commands(j, e);
   return write_view_end_short(e->log) ? run_long(j, e) : rc;
 }

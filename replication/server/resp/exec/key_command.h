@@ -40,6 +40,7 @@ struct job {
   uint64_t watched_ms;       /* when the first watched key expires, which counts as a change; 0: never */
   bool lost;                 /* a watched key has changed, so the job had no effect */
   bool was_refused;          /* a command of the last run did not begin, such as EVALSHA of an unknown script */
+  bool wraps;                /* its only command has CMD_WRAPS */
   bool must_keep_reply;      /* a router may repeat it, so it fails unless its token can store the reply */
   bool may_run_again;        /* it repeats a job that had no effect, and whose reply was not stored */
   struct scripts *scripts;   /* borrowed from the server */
@@ -61,10 +62,6 @@ struct job {
   struct long_job *long_job;         /* owned; set once the job has moved from the log leader to a worker */
   uint8_t string_command;            /* to record in its commit (notify/string_command.h); 0: none */
 };
-/* Returns the earlier of two expiry times, where 0 means never. */
-static inline uint64_t earlier_expiry(uint64_t a_ms, uint64_t b_ms) {
-  return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms;
-}
 /* Makes an empty job with space for that many commands and arguments, followed by `extra_bytes`. NULL: out of memory.
  */
 struct job *job_create(uint32_t commands, size_t args, size_t extra_bytes);
