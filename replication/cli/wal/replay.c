@@ -49,6 +49,7 @@
 
 #define TIMEOUT_MS 60000u
 #define GROUP_OPS 128u
+#define TOKENS_MAX (3 * GROUP_OPS)
 #define GROUP_BYTES (16u << 20)
 
 typedef unsigned long long ull;
@@ -62,6 +63,8 @@ struct question {
     ASKED_TIME,
     ASKED_WAS_MISSING,
     ASKED_WAS_FINISHED,
+    ASKED_WAS_BEGUN,
+    ASKED_PLAN,
     ASKED_DEADLINE,
     ASKED_VALUE,
     ASKED_TYPE,
@@ -83,7 +86,7 @@ struct replay {
   bool began_writing;
   bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
   uint8_t ns;         /* namespace of the selected database */
-  struct question questions[5 * GROUP_OPS + 1];
+  struct question questions[7 * GROUP_OPS + 1];
   struct buf command;
   struct group_op op[GROUP_OPS];
   size_t n, answered, expected;
@@ -139,6 +142,17 @@ static bool note_refusal(struct replay *r, struct group_op *op, const struct res
   return refusal != NOT_REFUSED;
 }
 
+/* The interrupted replay may have set the value that this one would add to. */
+static bool report_changed_plan(struct replay *r, const struct group_op *op) {
+  if (!op->was_begun || op->had_same_plan) return false;
+  r->doubtful++;
+  r->report.left++;
+  replay_print_key(&r->report, op);
+  printf(": cannot replay it, because the interrupted replay may have written it with a transaction that is now left "
+         "out\n");
+  return true;
+}
+
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
   if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
@@ -170,11 +184,14 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   if (reply->kind == '-' && !resp_reader_begins(reply, q->what == ASKED_VALUE ? "WRONGTYPE" : "DONE "))
     return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
                    (const char *)reply->text.data);
-  if ((q->what == ASKED_VALUE || q->what == ASKED_TYPE) && q->op->was_finished) return DW_OK;
+  if ((q->what == ASKED_VALUE || q->what == ASKED_TYPE) && (q->op->was_finished || report_changed_plan(r, q->op)))
+    return DW_OK;
   switch (q->what) {
   case ASKED_CONFIRMED:
   case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;
   case ASKED_TIME: return take_time(r, reply);
+  case ASKED_WAS_BEGUN: q->op->was_begun = reply->kind == ':'; break;
+  case ASKED_PLAN: q->op->had_same_plan = reply->kind == ':'; break;
   case ASKED_WAS_MISSING: q->op->was_missing = reply->kind == ':'; break;
   case ASKED_WAS_FINISHED: r->finished_earlier += q->op->was_finished = reply->kind == ':'; break;
   case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
@@ -217,9 +234,40 @@ static dw_token key_token(const struct replay *r, enum replay_fact fact, const s
   return replay_run_token(&r->run, fact, op->ns, key_of(r, op), (struct slice){0});
 }
 
-static int ask_fact(struct replay *r, enum replay_fact fact, struct question q) {
-  const dw_token token = key_token(r, fact, q.op);
+static int hash_without_token(void *sum, const struct lost_command *c) {
+  if (!c->element.data) *(uint64_t *)sum += hash64(c->bytes.data, c->bytes.n);
+  return DW_OK;
+}
+
+/* Tokens prevent a repeat only among the writes that have them. So a key that is added to can be continued only if its
+ * other writes are the same as in the interrupted replay. This token stands for those. */
+static int plan_token(const struct replay *r, const struct group_op *op, dw_token *token) {
+  uint64_t sum = op->adds;
+  uint8_t bytes[sizeof sum];
+  const int rc =
+      op->collection ? lost_collection_write(op->collection, key_of(r, op), true, hash_without_token, &sum) : DW_OK;
+  put_u64(bytes, sum);
+  *token = replay_run_token(&r->run, KEY_HAD_PLAN, op->ns, key_of(r, op), (struct slice){bytes, sizeof bytes});
+  return rc;
+}
+
+static bool is_added_to(const struct group_op *op) {
+  return op->adds || (op->collection && !op->collection->replaces);
+}
+
+static int ask_token(struct replay *r, dw_token token, struct question q) {
   return ask(r, q, 2, (const void *[]){"DW.BOOKED", token.bytes}, (size_t[]){strlen("DW.BOOKED"), TOKEN_BYTES});
+}
+
+static int ask_fact(struct replay *r, enum replay_fact fact, struct question q) {
+  return ask_token(r, key_token(r, fact, q.op), q);
+}
+
+static int ask_plan(struct replay *r, struct group_op *op) {
+  dw_token token;
+  int rc = plan_token(r, op, &token);
+  if (rc == DW_OK) rc = ask_fact(r, KEY_BEGUN, (struct question){ASKED_WAS_BEGUN, op});
+  return rc ? rc : ask_token(r, token, (struct question){ASKED_PLAN, op});
 }
 
 /* Returns true if the key takes several commands that depend on whether it existed before the first one. */
@@ -234,6 +282,7 @@ static int look(struct replay *r, struct group_op *op) {
     rc = ask_fact(r, KEY_FINISHED, (struct question){ASKED_WAS_FINISHED, op});
   if (rc == DW_OK && r->report.options->resume && depends_on_first_look(r, op))
     rc = ask_fact(r, KEY_WAS_MISSING, (struct question){ASKED_WAS_MISSING, op});
+  if (rc == DW_OK && r->report.options->resume && is_added_to(op)) rc = ask_plan(r, op);
   if (rc == DW_OK && op->collection)
     return ask(r, (struct question){ASKED_TYPE, op}, 2, (const void *[]){"TYPE", key}, (size_t[]){4, op->klen});
   if (rc == DW_OK)
@@ -323,14 +372,14 @@ static int drop_erased(struct replay *r) {
 }
 
 struct token_group {
-  dw_token at[GROUP_OPS];
+  dw_token at[TOKENS_MAX];
   size_t count;
 };
 
 /* Records the tokens as used, and empties the group. */
 static int record(struct replay *r, struct token_group *tokens) {
-  const void *argv[1 + GROUP_OPS] = {"DW.REPLAYED"};
-  size_t argl[1 + GROUP_OPS] = {strlen(argv[0])};
+  const void *argv[1 + TOKENS_MAX] = {"DW.REPLAYED"};
+  size_t argl[1 + TOKENS_MAX] = {strlen(argv[0])};
   for (size_t i = 0; i < tokens->count; i++) argv[1 + i] = tokens->at[i].bytes, argl[1 + i] = TOKEN_BYTES;
   const int rc = tokens->count ? ask(r, (struct question){.what = ASKED_RECORD}, 1 + tokens->count, argv, argl) : DW_OK;
   tokens->count = 0;
@@ -372,13 +421,16 @@ static int flush(struct replay *r) {
   if (rc == DW_OK) rc = ask_time(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
-  struct token_group missing = {0}, finished = {0};
-  for (const struct group_op *op = r->op; r->run.id[0] && op < r->op + r->n; op++) {
+  struct token_group begun = {0}, finished = {0};
+  for (const struct group_op *op = r->op; rc == DW_OK && r->run.id[0] && op < r->op + r->n; op++) {
+    if (op->write) begun.at[begun.count++] = key_token(r, KEY_BEGUN, op);
+    if (op->write && is_added_to(op)) rc = plan_token(r, op, &begun.at[begun.count++]);
     if (op->write && !op->there && depends_on_first_look(r, op))
-      missing.at[missing.count++] = key_token(r, KEY_WAS_MISSING, op);
-    if (!op->was_finished) finished.at[finished.count++] = key_token(r, KEY_FINISHED, op);
+      begun.at[begun.count++] = key_token(r, KEY_WAS_MISSING, op);
+    if (!op->was_finished && (!op->was_begun || op->had_same_plan))
+      finished.at[finished.count++] = key_token(r, KEY_FINISHED, op);
   }
-  if (rc == DW_OK) rc = record(r, &missing);
+  if (rc == DW_OK) rc = record(r, &begun);
   for (unsigned attempt = 0; rc == DW_OK && r->n && !r->report.options->dry_run; attempt++) {
     if (attempt && (rc = erased_keys_may_try(attempt)) == DW_OK) rc = drop_erased(r);
     if (rc == DW_OK) rc = write_group(r);
@@ -471,16 +523,15 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
 
 /* Fails if a replay that has reached its end may have left keys in a state that the old primary never had. */
 static int check_outcome(const struct replay *r) {
-  if (r->run.lost_commits)
-    return dw_fail(DW_CONFLICT,
-                   "the replay is finished, but an erasure has removed transactions from it since it began. "
-                   "The interrupted replay may have written some of their other keys, so check the keys "
-                   "that your application writes together with the erased ones");
-  if (!r->doubtful) return DW_OK;
+  if (!r->run.lost_commits && !r->doubtful) return DW_OK;
   return dw_fail(DW_CONFLICT,
-                 "the replay is finished, but the primary rejected %llu writes; check the keys that are "
-                 "listed with \"cannot replay\"",
-                 (ull)r->doubtful);
+                 "the replay has reached its end, but %llu keys or elements are listed with \"cannot replay\"%s",
+                 (ull)r->doubtful,
+                 !r->run.lost_commits
+                     ? "; check them"
+                     : ", and an erasure has removed transactions since the replay began. The interrupted replay may "
+                       "have written some of their other keys. "
+                       "Check the listed keys, and those that your application writes together with the erased ones");
 }
 
 static int replay_file(const char *file, const struct replay_options *o) {

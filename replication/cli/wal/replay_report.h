@@ -21,6 +21,7 @@ struct group_op {
   size_t key, val;        /* offsets in replay_report.bytes */
   uint32_t klen, vlen;
   bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
+  bool was_begun, had_same_plan;  /* the same; see plan_token */
   bool there, write;              /* the key exists on the primary; the operation is to be written */
 };
 

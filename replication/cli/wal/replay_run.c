@@ -81,8 +81,8 @@ static int find_run(struct replay_run *run, const char *address, uint64_t kept_c
   if (kind != ':')
     return dw_fail(
         DW_INVALID,
-        "nothing was written: %s does not know the replay %s of this file with these options. If all of them "
-        "are right, a failover has lost that whole replay; run it again without --resume",
+        "nothing was written: %s does not know the replay %s of this file with these options. If all of them are "
+        "right, a failover or a restore has undone that whole replay; run it again without --resume",
         address, run->id);
   rc = look_up(address, token_of_commits(run, kept_commits), &kind);
   run->lost_commits = rc == DW_OK && kind != ':';

@@ -19,7 +19,15 @@ struct replay_run {
 };
 
 /* What a token records. */
-enum replay_fact { RUN_BEGAN, RUN_HAD_COMMITS, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED };
+enum replay_fact {
+  RUN_BEGAN,
+  RUN_HAD_COMMITS,
+  KEY_WAS_MISSING,
+  ELEMENT_WRITTEN,
+  KEY_FINISHED,
+  KEY_BEGUN,
+  KEY_HAD_PLAN
+};
 
 /* Begins a run in a zeroed struct, or finds the one in options->resume. Leaves the id of a new run empty, and prints a
  * warning, if the primary is too old or denies the commands. */

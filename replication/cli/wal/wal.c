@@ -80,14 +80,25 @@ static bool is_log_of(const char *dir, const char *log) {
   return same;
 }
 
-int cli_find_erasures(const char *command, const char *dir, dw_lsn from, struct erasure_filter *filter,
-                      bool *unchecked) {
+/* Sets *replaced if the search has failed because the node has installed a checkpoint, which comes with a new log. */
+static int search_directory(const char *dir, dw_lsn from, struct erasure_filter *filter, bool *replaced) {
   char parent[PATH_MAX], *log = NULL;
   snprintf(parent, sizeof parent, "%s/..", dir);
   int rc = find_log(dir, &log);
-  if (rc == DW_OK && strcmp(dir, log) == 0) dir = is_log_of(parent, log) ? parent : NULL;
-  if (rc == DW_OK) rc = erasure_filter_add_directory(filter, env_posix(), dir, log, from);
+  if (rc) return rc;
+  if (strcmp(dir, log) == 0) dir = is_log_of(parent, log) ? parent : NULL;
+  rc = erasure_filter_add_directory(filter, env_posix(), dir, log, from);
+  const struct dw_message why = dw_error_keep();
+  *replaced = rc == DW_CORRUPT && dir && !is_log_of(dir, log);
   free(log);
+  return dw_fail_again(rc, &why);
+}
+
+int cli_find_erasures(const char *command, const char *dir, dw_lsn from, struct erasure_filter *filter,
+                      bool *unchecked) {
+  bool replaced = false;
+  int rc = search_directory(dir, from, filter, &replaced);
+  if (replaced) rc = search_directory(dir, from, filter, &replaced);
   *unchecked = rc == DW_CORRUPT;
   if (*unchecked) cli_wrong(command, "warning: %s", dw_last_error());
   return *unchecked ? DW_OK : rc;

@@ -76,12 +76,25 @@ def a_transaction_that_the_purge_has_removed_is_reported(old, new):
     assert_written_once(new)
 
 
+def an_erasure_does_not_turn_a_written_value_into_an_addition(old, new):
+    def write_with_reset(node):
+        node.pipeline("RPUSH q a", "HINCRBY h f 1", "MULTI", "SET customer 1", "SET n 10", "DEL q", "HSET h f 10", "EXEC")
+        node.pipeline("INCRBY n 5", "RPUSH q b c", "HINCRBY h f 5", *(("RPUSH", "jobs", job) for job in JOBS))
+
+    file = shutil.copy(diverge(old, new, write_with_reset), "copy.blocks")
+    said = interrupt(new, file)
+    await_("the erasure", lambda: tool("erase", new.resp, "customer").returncode == 0)
+    for _ in range(2):
+        says(resume(new, file, said, code=1), '"n": cannot replay', '"q": cannot replay', '"h": cannot replay', "3 keys or elements")
+        assert new.pipeline("GET n", "LRANGE q 0 -1", "HGET h f", "LRANGE jobs 0 -1") == ["15", ["b", "c"], "15", JOBS]
+
+
 def a_rejected_write_fails_the_resumed_replay(old, new):
     file = diverge(old, new, write)
     said = interrupt(new, file)
     with relay_to(new, b"INCRBY", lambda: new.set("last", "no number")) as address:
         said = dabbawal("diverged", "replay", file, "--to", address, "--resume", re.search(r"--resume (\S+)", said)[1], code=1)
-    says(said, '"last": cannot replay', "rejected 1 writes")
+    says(said, '"last": cannot replay', "1 keys or elements")
 
 
 def a_key_that_the_replay_has_created_still_counts_as_missing(old, new):
@@ -135,7 +148,7 @@ def a_replay_that_only_lacks_its_tokens_must_not_run_again(old, new):
 
 
 play(a_transaction_that_the_purge_has_removed_is_reported, a_rejected_write_fails_the_resumed_replay,
-     a_replay_that_only_lacks_its_tokens_must_not_run_again,
+     a_replay_that_only_lacks_its_tokens_must_not_run_again, an_erasure_does_not_turn_a_written_value_into_an_addition,
      a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
      a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again,
      a_replay_works_after_the_clock_was_set_back)
