@@ -74,7 +74,7 @@ static void walk_changes(const struct wal_commit *c) {
   struct changed_element e;
   while (changes_next(&reader, &change) == DW_OK) {
     if (change.kind != CHANGE_INTERNAL) CHECK(inside(c, change.key) && inside(c, change.value));
-    for (struct element_cursor at = {0}; change.kind == CHANGE_COLLECTION && change_next_element(&change, &at, &e);)
+    for (struct element_cursor at = {0}; change.head.type && change_next_element(&change, &at, &e);)
       CHECK(inside(c, e.field) && inside(c, e.value) && inside(c, e.entry.strings));
   }
 }

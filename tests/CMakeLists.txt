@@ -146,7 +146,7 @@ if(DW_SANITIZE STREQUAL "thread")
 endif()
 set_source_files_properties(unit/replication/server/resp/resp_token_test.c unit/replication/server/resp/resp_tools_test.c
   unit/replication/server/resp/commands/resp_write_cost_test.c integration/resp/resp_users_permissions_test.c
-  integration/links/links_rules_test.c PROPERTIES COMPILE_DEFINITIONS DW_HAS_LUA=$<BOOL:${DW_LUA}>) # support/has_lua.h
+  histories/histories.c integration/links/links_rules_test.c PROPERTIES COMPILE_DEFINITIONS DW_HAS_LUA=$<BOOL:${DW_LUA}>) # support/has_lua.h
 if(NOT DW_LUA)
   list(FILTER TEST_SOURCES EXCLUDE REGEX "resp_script_test")
 endif()

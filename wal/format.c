@@ -92,6 +92,7 @@ static const struct {
     {BLOCK_FEATURE_ERASURE, "erasure"},
     {BLOCK_FEATURE_TWO_PHASE_COMMIT, "two-phase-commit"},
     {BLOCK_FEATURE_STAGED_RESULTS, "staged-results"},
+    {BLOCK_FEATURE_SPLIT_STRINGS, "split-strings"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

@@ -4,7 +4,9 @@
 #include "engine/collections/list.h"
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
+#include "engine/collections/split_string.h"
 #include "engine/format/format_key.h"
+#include "wal/base/minmax.h"
 
 static struct slice key_of(const struct wal_op *op) {
   return (struct slice){op->key + 1, op->klen - 1};
@@ -55,6 +57,7 @@ static bool replaces_key(enum collection_operation operation) {
   case DID_MOVE:
   case DID_COPY:
   case DID_RESTORE:
+  case DID_SPLIT:
   case DID_SORTSTORE:
   case DID_SINTERSTORE:
   case DID_SUNIONSTORE:
@@ -74,7 +77,7 @@ static int finish_collection(struct change_reader *r, struct change *c) {
   const int rc = collection_parse(m, &c->head, &c->value);
   if (rc) return rc;
   if (!m->large) c->records = c->value;
-  c->kind = CHANGE_COLLECTION;
+  c->kind = m->type == VALUE_SPLIT ? CHANGE_SPLIT_STRING : CHANGE_COLLECTION;
   c->value = c->old_key = (struct slice){0};
   c->old_ns = 0;
   c->replaces = replaces_key(m->operation);
@@ -185,6 +188,16 @@ static bool parse_entry(const struct change *c, struct slice key, struct changed
   return true;
 }
 
+/* The first piece of an append begins with older bytes. */
+static bool parse_piece(const struct collection *m, struct slice key, struct changed_element *e) {
+  if (e->state != ELEMENT_PUT || !split_string_parse_key(key, &e->position)) return false;
+  const uint64_t before = m->state[STATE_LENGTH_BEFORE], offset = (uint64_t)e->position;
+  const size_t older = before > offset ? (size_t)least(before - offset, e->value.n) : 0;
+  e->position += (int64_t)older;
+  e->value = (struct slice){e->value.data + older, e->value.n - older};
+  return e->value.n != 0;
+}
+
 bool change_next_element(const struct change *c, struct element_cursor *at, struct changed_element *e) {
   const struct collection *m = &c->metadata;
   struct slice key;
@@ -192,6 +205,7 @@ bool change_next_element(const struct change *c, struct element_cursor *at, stru
     *e = (struct changed_element){0};
     if (!(m->large ? next_logged : next_inline)(c, at, &key, e)) return false;
     const bool is_element = m->type == VALUE_LIST     ? parse_item(m, key, e)
+                            : m->type == VALUE_SPLIT  ? parse_piece(m, key, e)
                             : m->type == VALUE_STREAM ? parse_entry(c, key, e)
                                                       : parse_field(c, *at, key, e);
     if (is_element && (e->state != ELEMENT_UNCHANGED || c->whole)) return true;

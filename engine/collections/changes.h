@@ -9,11 +9,12 @@
 #include "wal/format.h"
 
 enum change_kind {
-  CHANGE_STRING,      /* the key was set to `value` */
-  CHANGE_KEY_DELETED, /* the log does not say which type the key had */
-  CHANGE_RANGE,       /* the keys from `key` up to `value` were deleted; an empty `value` means no upper end */
-  CHANGE_COLLECTION,  /* one command changed a collection */
-  CHANGE_INTERNAL     /* an operation outside the databases; only `op` and `index` are set */
+  CHANGE_STRING,       /* the key was set to `value` */
+  CHANGE_KEY_DELETED,  /* the log does not say which type the key had */
+  CHANGE_RANGE,        /* the keys from `key` up to `value` were deleted; an empty `value` means no upper end */
+  CHANGE_COLLECTION,   /* one command changed a collection */
+  CHANGE_SPLIT_STRING, /* the same for a string in pieces; its elements are the bytes that the commit has added */
+  CHANGE_INTERNAL      /* an operation outside the databases; only `op` and `index` are set */
 };
 
 struct change {
@@ -24,7 +25,7 @@ struct change {
   struct slice key, value;
   struct value_head head; /* the type and the expiry time */
 
-  /* The rest is set only for CHANGE_COLLECTION. */
+  /* The rest is set only for CHANGE_COLLECTION and CHANGE_SPLIT_STRING. */
   struct collection metadata; /* read its public fields; it is not an open handle */
   bool replaces;              /* the command replaced whatever the key held, as COPY, RENAME or SUNIONSTORE do */
   bool whole;                 /* the commit shows every element that the collection now has */
@@ -55,7 +56,7 @@ struct changed_element {
   enum element_state state;  /* ELEMENT_UNCHANGED occurs only if the change is `whole` */
   struct slice field;        /* of a hash, or the member of a set or sorted set */
   struct slice value;        /* of a hash field or list element, or a score for zset_score_of; empty if deleted */
-  int64_t position;          /* in a list; subtract list_first_position to get the index */
+  int64_t position;          /* in a list; subtract list_first_position to get the index. In a string, the offset */
   struct stream_entry entry; /* of a stream; only the ID if deleted */
 };
 

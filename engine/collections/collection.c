@@ -6,6 +6,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
+#include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/long_write.h"
 #include "engine/expiry/ttl.h"
@@ -33,7 +34,7 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
   c->type = head->type;
   c->deadline_ms = c->saved_deadline_ms = head->deadline_ms;
   c->exists = true;
-  if (c->type > VALUE_STREAM || !take_varint(&in, &operation) || operation > UINT8_MAX || !take_varint(&in, &flags) ||
+  if (c->type > VALUE_SPLIT || !take_varint(&in, &operation) || operation > UINT8_MAX || !take_varint(&in, &flags) ||
       !take_varint(&in, &c->count) || !take_varint(&in, &c->previous_count) || !take_varint(&in, &c->put_records) ||
       !take_varint(&in, &c->bytes) || !take_varint(&in, &c->pages) || !take_varint(&in, &fields) ||
       fields > COLLECTION_STATE_FIELDS)
@@ -42,7 +43,10 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
     if (!take_varint(&in, &c->state[i])) return collection_damaged(c);
   c->operation = (enum collection_operation)operation;
   c->saved_count = c->count;
+  c->saved_bytes = c->bytes;
   c->large = flags & FLAG_LARGE;
+  if (c->type == VALUE_SPLIT && (!c->large || !c->count || !c->bytes || c->bytes > DW_MAX_VALUE_BYTES))
+    return collection_damaged(c);
   c->complete = flags & FLAG_COMPLETE;
   *value = in;
   if (!c->large) return DW_OK;
@@ -160,6 +164,8 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   c->renewed_ms = !c->deadline_ms || c->deadline_ms > c->saved_deadline_ms ? c->saved_deadline_ms : 0;
   c->saved_deadline_ms = c->deadline_ms;
   c->saved_count = c->count;
+  if (c->type == VALUE_SPLIT) c->state[STATE_LENGTH_BEFORE] = c->saved_bytes;
+  c->saved_bytes = c->bytes;
   c->unsaved_records = 0;
   c->exists = !empty;
   c->may_stage = false;

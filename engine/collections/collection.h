@@ -78,6 +78,7 @@ struct collection {
   size_t id_n;
   uint64_t pages;                        /* the highest page number that tree.c has used */
   uint64_t saved_count, unsaved_records; /* become previous_count and put_records */
+  uint64_t saved_bytes;                  /* of a split string: becomes its length before the commit */
   uint64_t saved_deadline_ms;            /* may become renewed_ms */
   struct buf inline_records;
   struct record_changes changes;

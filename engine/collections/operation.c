@@ -52,6 +52,8 @@ const char *collection_operation_name(enum collection_operation operation) {
       [DID_XREADGROUP] = "xreadgroup",
       [DID_XACK] = "xack",
       [DID_XCLAIM] = "xclaim",
+      [DID_SPLIT] = "split",
+      [DID_APPEND] = "append",
   };
   return operation && (unsigned)operation < sizeof names / sizeof *names ? names[operation] : "unknown";
 }

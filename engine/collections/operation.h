@@ -52,7 +52,9 @@ enum collection_operation {
   DID_XGROUP_DELCONSUMER,
   DID_XREADGROUP,
   DID_XACK,
-  DID_XCLAIM
+  DID_XCLAIM,
+  DID_SPLIT, /* stored a plain string in pieces */
+  DID_APPEND
 };
 
 /* Returns the operation's name, which is that of the Redis keyspace event where there is one, or "unknown". */

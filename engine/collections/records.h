@@ -19,6 +19,7 @@ enum record_kind {
   RECORD_LONG_FIELD = 'h', /* map.c */
   RECORD_SLOT = 's',       /* map.c */
   RECORD_ITEM = 'i',       /* list.c */
+  RECORD_PIECE = 'p',      /* split_string.c */
   RECORD_COUNTS = 'c',     /* tree_counts.c */
   RECORD_PAGE = 't'        /* tree.c. Streams use upper-case letters */
 };

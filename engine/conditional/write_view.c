@@ -8,6 +8,7 @@
 #include "engine/format/features.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
+#include "engine/store/large_values.h"
 #include "engine/store/prefetch_set.h"
 #include "engine/conditional/conditional_write_state.h"
 #include "wal/base/status.h"
@@ -43,6 +44,8 @@ struct seeing {
   write_view_value_fn see;
   void *arg;
   bool any_type;
+  struct value_head head; /* these two are set for FOUND_SPLIT_STRING */
+  struct split_string *split;
   uint64_t deadline_ms; /* of the stored value, also if it has expired */
 };
 
@@ -52,6 +55,10 @@ static int see_stored(void *arg, const char *val, size_t n) {
   const size_t skip = value_tagged(s->tag, val, n) ? value_head_get(s->tag, val, n, &head) : 0;
   s->deadline_ms = head.deadline_ms;
   if (deadline_passed(head.deadline_ms, s->now_ms)) return DW_NOT_FOUND;
+  if (head.type == VALUE_SPLIT && s->split && split_reads.need != SPLIT_METADATA) {
+    s->head = (struct value_head){.deadline_ms = head.deadline_ms};
+    return split_string_parse(&head, val + skip, n - skip, s->split);
+  }
   if (head.type && !s->any_type) return value_wrong_type(head.type);
   return s->see(s->arg, &head, val + skip, n - skip);
 }
@@ -94,6 +101,8 @@ static bool find_in_group(const struct write_view *v, const struct recent_write 
 
 static inline int look_in_store(struct write_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
   unsigned ticket;
+  if (large_values_any(v->e->large) && write_view_may_move(v) && engine_large_value(v->e, key[0], key + 1, klen - 1))
+    return write_view_expect_long(v);
   struct store *store = store_enter(v->e, &ticket);
   store_reads.avoids_slow_disk = write_view_may_move(v);
   store_reads.prefetched = v->prefetched;
@@ -148,15 +157,46 @@ static inline int lock_read(struct write_view *v, uint8_t flags, uint8_t ns, con
   return write_view_lock_read(v, &(struct key_lock){.flags = flags, .ns = ns, .key = {key, klen}});
 }
 
+struct piece_seeing {
+  store_see_fn see;
+  void *arg;
+};
+
+static int see_piece(void *arg, const struct value_head *head, const char *val, size_t n) {
+  const struct piece_seeing *p = arg;
+  (void)head;
+  return p->see(p->arg, val, n);
+}
+
+static int read_piece(void *view, const uint8_t *key, size_t klen, store_see_fn see, void *arg) {
+  struct seeing s = {.tag = write_view_tag(view), .see = see_piece, .arg = &(struct piece_seeing){see, arg}};
+  const int rc = write_view_step(view);
+  return rc ? rc : look(view, key, klen, &s);
+}
+
+static int see_split_string(struct write_view *v, const struct seeing *s) {
+  struct buf value = {0};
+  int rc = split_string_needed_bytes(s->split) >= LARGE_VALUE_BYTES ? write_view_expect_long(v) : DW_OK;
+  if (rc == DW_OK && (rc = split_string_read(s->split, read_piece, v, &value)) == DW_NOT_FOUND)
+    rc = split_string_damaged();
+  if (rc == DW_OK) rc = s->see(s->arg, &s->head, (const char *)value.data, value.len);
+  buf_free(&value);
+  return rc;
+}
+
 static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, struct seeing *s) {
   struct read_key k;
+  struct split_string split;
   s->tag = write_view_tag(v);
   s->now_ms = write_view_now_ms(v);
   if (ns != NS_ELEMENTS && !ns_is_database(ns) && v->budget.state == BUDGET_RUNNING) v->budget.state = BUDGET_NONE;
   int rc = write_view_step(v);
   if (rc || (rc = read_key(&k, ns, key, klen))) return rc;
   rc = lock_read(v, 0, ns, key, klen);
+  s->split = &split;
   if (rc == DW_OK) rc = look(v, k.internal, klen + 1, s);
+  if (rc == FOUND_SPLIT_STRING) rc = see_split_string(v, s);
+  s->split = NULL;
   if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;

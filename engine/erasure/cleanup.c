@@ -1,12 +1,14 @@
 /* Finds and deletes the records that hold erased keys or their values. It knows only the keys' hashes, so any primary
  * can continue the work. */
 #include "engine/collections/encoding.h"
+#include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
 #include "engine/collections/peek.h"
 #include "engine/expiry/ttl.h"
+#include "engine/format/features.h"
 #include "engine/merge/state.h"
 #include "engine/prepared/prepared.h"
 #include "engine/txn/reservations.h"
@@ -157,8 +159,10 @@ static int find_stored(struct cleanup *c, uint8_t ns, struct slice key, const st
   dw_iter *it = NULL;
   size_t n;
   int rc = buf_splice(&end, 0, 0, (const struct slice[]){key, {(const uint8_t *)"", 1}}, 2);
+  split_reads.need = SPLIT_METADATA;
   if (rc == DW_OK)
     rc = engine_snapshot_iter(c->snapshot, ns, &(dw_range){key.data, key.n, end.data, end.len}, true, &it);
+  split_reads.need = SPLIT_WHOLE;
   if (rc == DW_OK) dw_iter_seek_first(it);
   if (rc == DW_OK && !dw_iter_valid(it) && (rc = dw_iter_status(it)) == DW_OK) rc = DW_NOT_FOUND;
   if (rc == DW_OK && id) {
@@ -171,14 +175,16 @@ static int find_stored(struct cleanup *c, uint8_t ns, struct slice key, const st
   return rc;
 }
 
-/* The sweep deletes such orphans too, but only when it is due. One from a worker may be an abandoned copy of any key.
- */
+/* The sweep deletes such orphans too, but only when it is due. One from a worker may be an abandoned copy of any key,
+ * and the pieces of a split string stay under its old name when it is renamed. */
 static int visit_owner(void *arg, struct slice id, struct slice owner) {
   struct cleanup *c = arg;
   struct erasure *r = NULL;
   dw_lsn began;
   int rc = owner.n > 1 ? erasure_set_match(c->set, owner.data + 1, owner.n - 1, &r) : DW_OK;
-  if (rc || !(r || (owner.n > 1 && collection_may_be_unfinished(id, 0, &began)))) return rc;
+  if (rc || owner.n <= 1) return rc;
+  if (!r && !(engine_features(c->e) & BLOCK_FEATURE_SPLIT_STRINGS) && !collection_may_be_unfinished(id, 0, &began))
+    return DW_OK;
   rc = find_stored(c, owner.data[0], (struct slice){owner.data + 1, owner.n - 1}, &id);
   if (rc != DW_NOT_FOUND) return rc;
   if (!c->restoring && collection_may_be_unfinished(id, c->unfinished_bound, &began)) {

@@ -65,7 +65,7 @@ static int note_change(struct rewrite *w, const struct change *c) {
     return find_unfinished(w, c->op.key + 1, c->op.klen - 1, &id) < w->unfinished.len
                ? DW_OK
                : buf_append(&w->unfinished, &id, sizeof id);
-  if (c->kind != CHANGE_COLLECTION) return DW_OK;
+  if (c->kind != CHANGE_COLLECTION && c->kind != CHANGE_SPLIT_STRING) return DW_OK;
   const size_t at = find_unfinished(w, c->metadata.id, c->metadata.id_n, &id);
   return at < w->unfinished.len ? buf_splice(&w->unfinished, at, sizeof id, NULL, 0) : DW_OK;
 }

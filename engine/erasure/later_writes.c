@@ -120,7 +120,7 @@ static int add_change(struct later_writes *w, const struct change *c) {
   struct stream_record record;
   enum element_state state;
   int rc = DW_OK;
-  if (c->kind == CHANGE_STRING || c->replaces || (!m->previous_count && m->type != VALUE_STREAM))
+  if (c->kind != CHANGE_COLLECTION || c->replaces || (!m->previous_count && m->type != VALUE_STREAM))
     return add_note(w, key, WHOLE_KEY);
   for (struct element_cursor at = {0}; rc == DW_OK && change_next_element(c, &at, &e);) {
     if (e.state != ELEMENT_PUT) continue;
@@ -139,7 +139,7 @@ static int add_commit(struct later_writes *w, const struct wal_commit *commit, u
   int rc;
   while ((rc = changes_next(&reader, &c)) == DW_OK) {
     struct erasure *last;
-    if (c.kind != CHANGE_STRING && c.kind != CHANGE_COLLECTION) continue;
+    if (c.kind != CHANGE_STRING && c.kind != CHANGE_SPLIT_STRING && c.kind != CHANGE_COLLECTION) continue;
     rc = erasure_set_match(w->erasures, c.key.data, c.key.n, &last);
     if (rc == DW_OK && last && written_ms > last->requested_ms) rc = add_change(w, &c);
     if (rc) return rc;

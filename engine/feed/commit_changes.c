@@ -14,6 +14,7 @@ int commit_changes_begin(struct commit_changes *x) {
   const struct commit_source *s = x->source;
   x->reader = changes_begin(s->batch.tag, s->commit.body, s->commit.body_bytes);
   x->stage = NEXT_CHANGE;
+  split_values_begin_commit(&x->split_values, s->at.lsn);
   return erasure_filter_any_purged(x->filter->erasures, s->at.lsn, &x->may_name_purged);
 }
 
@@ -241,6 +242,38 @@ static int describe_permission_change(const struct commit_changes *x, dw_change 
   return DW_OK;
 }
 
+/* Returns DW_NOT_FOUND, and sets *gone, if a later commit has deleted or replaced the string. */
+static int find_split_value(struct commit_changes *x, struct slice *value, dw_position *gone) {
+  struct commit_source *s = x->source;
+  dw_snapshot *snapshot;
+  int rc = split_values_extend(&x->split_values, &x->change, value);
+  if (rc != DW_NOT_FOUND || (rc = log_position_snapshot(s->engine, &s->at, &s->dropped, &snapshot, gone))) return rc;
+  rc = split_values_load(&x->split_values, snapshot, value);
+  dw_snapshot_destroy(snapshot);
+  return rc;
+}
+
+static int describe_string(struct commit_changes *x, dw_change *out) {
+  const struct change *c = &x->change;
+  struct slice value = c->value;
+  dw_position gone = {0};
+  int rc = judge_key(x, c->key, &x->verdict);
+  if (rc || x->verdict == DATA_ERASED) return rc ? rc : DW_NOT_FOUND;
+  if (c->kind == CHANGE_SPLIT_STRING) rc = find_split_value(x, &value, &gone);
+  if (rc == DW_NOT_FOUND && gone.lsn && x->verdict == DATA_KEPT) {
+    position_extend(&x->source->at, &gone);
+    describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, "set", out);
+    out->flags |= DW_CHANGE_AHEAD;
+    out->exact_at = gone.lsn;
+    return DW_OK;
+  }
+  if (rc || (rc = check_erased(x, NULL, &value))) return rc;
+  describe_key(x, DW_CHANGE_STRING, c->ns, c->key, "set", out);
+  out->deadline_ms = c->head.deadline_ms;
+  out->value = bytes_of(value);
+  return DW_OK;
+}
+
 static int begin_change(struct commit_changes *x, dw_change *out) {
   static const char *const reasons[] = {
       [DELETE_REQUESTED] = "del", [DELETE_EXPIRED] = "expired", [DELETE_EVICTED] = "evicted"};
@@ -256,12 +289,7 @@ static int begin_change(struct commit_changes *x, dw_change *out) {
     describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, reasons[delete_reason_of(&x->source->commit, c->index)], out);
     return DW_OK;
   }
-  rc = judge_key(x, c->key, &x->verdict);
-  if (rc || (rc = check_erased(x, NULL, &c->value))) return rc;
-  describe_key(x, DW_CHANGE_STRING, c->ns, c->key, "set", out);
-  out->deadline_ms = c->head.deadline_ms;
-  out->value = bytes_of(c->value);
-  return DW_OK;
+  return describe_string(x, out);
 }
 
 static int next_change(struct commit_changes *x, dw_change *out) {
@@ -288,5 +316,6 @@ int commit_changes_next(struct commit_changes *x, dw_change *out) {
 void commit_changes_free(struct commit_changes *x) {
   close_store(x);
   renewals_free(&x->renewals);
+  split_values_free(&x->split_values);
   buf_free(&x->fields);
 }

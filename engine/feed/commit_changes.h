@@ -15,6 +15,7 @@
 #include "engine/feed/elements.h"
 #include "engine/feed/filter.h"
 #include "engine/feed/renewals.h"
+#include "engine/feed/split_values.h"
 
 /* Zero-initialize the struct, and set the first fields. */
 struct commit_changes {
@@ -26,6 +27,7 @@ struct commit_changes {
   bool may_lack_expired; /* the reader's position may be that of DW_FEED_SNAPSHOT_ONLY */
   /* The rest is private. */
   struct renewals renewals;
+  struct split_values split_values;
   enum { NEXT_CHANGE, NEXT_COLLECTION, NEXT_ELEMENT, NEXT_GROUP_RECORD, NEXT_STORED_ELEMENT } stage;
   struct change_reader reader;
   struct change change;

@@ -7,7 +7,7 @@
 #define FIXED_BYTES 10u /* tag, type, length of the fields */
 
 const char *value_type_name(uint8_t type) {
-  static const char *const names[] = {"string", "hash", "list", "set", "zset", "stream"};
+  static const char *const names[] = {"string", "hash", "list", "set", "zset", "stream", "string"};
   return type < sizeof names / sizeof *names ? names[type] : "unknown";
 }
 

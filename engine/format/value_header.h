@@ -19,8 +19,9 @@
 
 #define VALUE_HEAD_BYTES 26u /* the largest header that this release writes; one that it reads can have 265 bytes */
 
-/* The types of values. The numbers are stored. All but VALUE_BYTES, a string, are collections (engine/collections/). */
-enum { VALUE_BYTES = 0, VALUE_HASH, VALUE_LIST, VALUE_SET, VALUE_ZSET, VALUE_STREAM };
+/* The types of values. The numbers are stored. All but VALUE_BYTES, a string, are collections (engine/collections/).
+ * Reads present VALUE_SPLIT as a string. */
+enum { VALUE_BYTES = 0, VALUE_HASH, VALUE_LIST, VALUE_SET, VALUE_ZSET, VALUE_STREAM, VALUE_SPLIT };
 
 const char *value_type_name(uint8_t type); /* as the Redis command TYPE reports it */
 int value_wrong_type(uint8_t type);        /* returns DW_WRONG_TYPE, with a message that names the key's type */

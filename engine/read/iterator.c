@@ -12,9 +12,11 @@
 #include "engine/core/access.h"
 #include "engine/core/engine.h"
 #include "engine/core/store_ref.h"
+#include "engine/format/features.h"
 #include "engine/format/value_header.h"
 #include "engine/read/consistency.h"
 #include "engine/read/open_handles.h"
+#include "engine/read/snapshot.h"
 #include "engine/role/withhold.h"
 #include "wal/base/status.h"
 
@@ -29,6 +31,11 @@ struct dw_iter {
   int wrong; /* the last seek had an invalid argument */
   const char *key, *val;
   size_t klen, vlen;
+  enum split_need need;
+  struct store_iter *pieces; /* over NS_ELEMENTS, in the same view; may be NULL */
+  struct buf joined;         /* the value of the last split string */
+  int rc;                    /* of reading that value; an error is final */
+  char *error;
 };
 
 /* ---- ranges -------------------------------------------------------------------------------- */
@@ -51,6 +58,9 @@ int range_check(const dw_range *range, dw_range *out) {
 static void release(struct open_handle *open_handle) {
   dw_iter *i = (dw_iter *)open_handle;
   i->it->ops->iter_destroy(i->it);
+  if (i->pieces) i->pieces->ops->iter_destroy(i->pieces);
+  buf_free(&i->joined);
+  free(i->error);
   store_ref_put(i->ref);
 }
 
@@ -66,9 +76,31 @@ int iter_adopt(struct handle_list *in, struct store_ref *ref, struct store_iter 
   i->it = it;
   i->point = *point;
   i->now_ms = now_ms;
+  i->need = split_reads.need;
   handle_register(&i->open_handle, in, release);
   *out = i;
   return DW_OK;
+}
+
+bool iter_needs_pieces(const dw_engine *e, uint8_t ns) {
+  return engine_features(e) & BLOCK_FEATURE_SPLIT_STRINGS && ns_is_database(ns) && split_reads.need == SPLIT_WHOLE;
+}
+
+int iter_open_pieces(dw_iter *i, struct store_snap *snap) {
+  return snap->ops->snap_iter(snap, NS_ELEMENTS, &(dw_range){0}, &i->pieces);
+}
+
+/* Keys and pieces need two store iterators, which show the same data only if they come from one snapshot. */
+static int create_with_pieces(dw_engine *e, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
+  struct snap_point at;
+  struct store_iter *it;
+  int rc = snap_point_take(e, NULL, &at);
+  if (rc) return rc;
+  if (stored) at.now_ms = 0;
+  rc = at.snap->ops->snap_iter(at.snap, ns, range, &it);
+  if (rc == DW_OK) rc = snap_point_adopt(&at, ns, engine_holders(e), it, out);
+  snap_point_drop(&at);
+  return rc;
 }
 
 static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
@@ -77,6 +109,7 @@ static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_
   int rc = withhold_check_read(e, ns);
   if (rc == DW_OK) rc = read_consistent(e, ro);
   if (rc) return rc;
+  if (iter_needs_pieces(e, ns)) return create_with_pieces(e, ns, range, stored, out);
   const dw_point point = engine_applied_point(e);
   const uint64_t now_ms = stored ? 0 : cluster_time_expiry_ms(e);
   struct store_ref *ref = store_ref_get(e);
@@ -148,6 +181,43 @@ static bool begin(dw_iter *i) {
   return i && handle_enter(&i->open_handle);
 }
 
+static bool is_at(const struct store_iter *it, const uint8_t *key, size_t klen) {
+  size_t n = 0;
+  const char *at = it->ops->iter_valid(it) ? it->ops->iter_key(it, &n) : NULL;
+  return at && key_cmp(at, n, key, klen) == 0;
+}
+
+/* A piece usually follows the previous one. */
+static int read_piece(void *iter, const uint8_t *key, size_t klen, store_see_fn see, void *arg) {
+  const dw_iter *i = iter;
+  struct store_iter *it = i->pieces;
+  size_t n;
+  if (it->ops->iter_valid(it)) it->ops->iter_next(it);
+  if (!is_at(it, key + 1, klen - 1)) it->ops->iter_seek(it, key + 1, klen - 1);
+  if (!is_at(it, key + 1, klen - 1))
+    return it->ops->iter_status(it) ? it->ops->iter_status(it) : split_string_damaged();
+  const char *piece = it->ops->iter_value(it, &n);
+  const size_t skip = value_head_bytes(store_value_tag(i->ref->store), piece, n);
+  return see(arg, piece + skip, n - skip);
+}
+
+/* An iterator lacks `pieces` if it was created while the cluster's first split string was being applied. */
+static void join_pieces(dw_iter *i, const struct value_head *head) {
+  struct store *store = i->ref->store;
+  struct split_string s;
+  int rc = i->need == SPLIT_WHOLE ? split_string_parse(head, i->val, i->vlen, &s) : DW_OK;
+  i->joined.len = 0;
+  if (rc == FOUND_SPLIT_STRING &&
+      (i->pieces || (rc = store->ops->iter_create(store, NS_ELEMENTS, &i->pieces)) == DW_OK))
+    rc = split_string_read(&s, read_piece, i, &i->joined);
+  i->type = VALUE_BYTES;
+  i->val = i->joined.len ? (const char *)i->joined.data : "";
+  i->vlen = i->joined.len;
+  if (!rc || i->rc) return;
+  i->rc = rc;
+  i->error = strdup(dw_last_error());
+}
+
 /* Caches the current record. Returns false if it has expired or is a hidden collection. */
 static bool take_record(dw_iter *i) {
   const uint64_t tag = store_value_tag(i->ref->store);
@@ -162,8 +232,10 @@ static bool take_record(dw_iter *i) {
   i->vlen -= skip;
   i->deadline_ms = head.deadline_ms;
   i->type = head.type;
-  if (head.type && !i->shows_metadata) i->val = "", i->vlen = 0;
-  return !deadline_passed(head.deadline_ms, i->now_ms) && (!head.type || i->shows_collections);
+  if (deadline_passed(head.deadline_ms, i->now_ms)) return false;
+  if (i->type == VALUE_SPLIT && i->need != SPLIT_METADATA) join_pieces(i, &head);
+  if (i->type && !i->shows_metadata) i->val = "", i->vlen = 0;
+  return !i->type || i->shows_collections;
 }
 
 enum way { FORWARDS, BACKWARDS };
@@ -216,7 +288,7 @@ dw_point dw_iter_point(const dw_iter *i) {
 /* ---- accessors ----------------------------------------------------------------------------- */
 
 int dw_iter_valid(const dw_iter *i) {
-  return i && i->valid && !i->wrong && !handle_revoked(&i->open_handle);
+  return i && i->valid && !i->wrong && !i->rc && !handle_revoked(&i->open_handle);
 }
 
 static const char *part(const dw_iter *i, const char *bytes, size_t n, size_t *out) {
@@ -254,7 +326,7 @@ int dw_iter_status(const dw_iter *i) {
     return dw_fail(
         DW_CLOSED,
         "the iterator is no longer valid: its engine was closed, or was opened by the parent of this forked process");
-  int rc = i->it->ops->iter_status(i->it);
+  int rc = i->rc ? dw_fail(i->rc, "%s", i->error ? i->error : "cannot read a value") : i->it->ops->iter_status(i->it);
   handle_leave_exclusive(open_handle);
   return rc;
 }

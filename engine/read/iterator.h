@@ -11,6 +11,10 @@ int range_check(const dw_range *, dw_range *out);
 /* Takes ownership of the store reference and the store iterator, also on failure. */
 int iter_adopt(struct handle_list *, struct store_ref *, struct store_iter *, const dw_point *, uint64_t now_ms,
                dw_iter **);
+/* Returns true if an iterator that this thread creates now may meet a split string whose value it needs. Call the
+ * second function then, before the first move, with the view that the iterator shows. */
+bool iter_needs_pieces(const dw_engine *, uint8_t ns);
+int iter_open_pieces(dw_iter *, struct store_snap *);
 /* Makes the iterator show or skip the keys that hold collections, with their metadata as the value, from its next move
  * on. A new one skips them. */
 void iter_show_collections(dw_iter *, bool show);

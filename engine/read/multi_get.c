@@ -31,6 +31,7 @@ struct engine_point {
   struct store_ref *ref; /* `ref` and `snap` are used only with a snapshot */
   struct store_snap *snap;
   size_t work;
+  struct split_string split;
   struct read_plain plain; /* the state of the last read; now_ms is kept across reads */
 };
 
@@ -89,10 +90,12 @@ static int look(struct engine_point *p, uint8_t ns, const void *key, size_t klen
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   if (!p->store) rc = begin(p);
-  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, any_type, {0}};
+  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, any_type, {0}, &p->split};
   if (rc == DW_OK)
     rc = p->by_snapshot ? p->snap->ops->snap_look(p->snap, k.internal, klen + 1, read_see_plain, &p->plain)
                         : p->store->ops->point_look(p->store, &p->at, k.internal, klen + 1, read_see_plain, &p->plain);
+  if (rc == FOUND_SPLIT_STRING && (rc = engine_point_charge(p, split_string_needed_bytes(&p->split))) == DW_OK)
+    rc = read_split_string(&p->plain, (struct read_source){p->store, p->by_snapshot ? p->snap : NULL, &p->at}, NULL);
   if (rc == DW_OK) sweep_read(p->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;
@@ -114,8 +117,9 @@ int engine_point_iter(struct engine_point *p, uint8_t ns, const dw_range *range,
   if (rc == DW_OK && !p->store) rc = begin(p);
   if (rc == DW_OK) rc = p->snap->ops->snap_iter(p->snap, ns, &r, &it);
   if (rc) return rc;
-  const struct snap_point at = {.ref = p->ref, .now_ms = stored ? 0 : engine_point_now_ms(p)};
-  rc = snap_point_adopt(&at, engine_holders(p->e), it, out);
+  const struct snap_point at = {
+      .ref = p->ref, .snap = p->snap, .now_ms = stored ? 0 : engine_point_now_ms(p), .e = p->e};
+  rc = snap_point_adopt(&at, ns, engine_holders(p->e), it, out);
   if (rc == DW_OK) iter_show_collections(*out, true);
   return rc;
 }

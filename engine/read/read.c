@@ -13,6 +13,7 @@
 #include "engine/read/consistency.h"
 #include "engine/role/withhold.h"
 #include "engine/store/large_values.h"
+#include "engine/store/prefetch_set.h"
 #include "wal/base/hash.h"
 #include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
@@ -54,6 +55,10 @@ __attribute__((noinline)) static int see_headed(struct read_plain *p, const char
   if (head.deadline_ms && p->asks) p->now_ms = cluster_time_now_ms(p->asks), p->asks = NULL;
   if (deadline_passed(head.deadline_ms, p->now_ms)) return DW_NOT_FOUND;
   p->head = head;
+  if (head.type == VALUE_SPLIT && p->split && split_reads.need != SPLIT_METADATA) {
+    p->head.type = VALUE_BYTES;
+    return split_string_parse(&head, val + skip, n - skip, p->split);
+  }
   if (head.type && !p->any_type) return value_wrong_type(head.type);
   return p->see(p->arg, val + skip, n - skip);
 }
@@ -62,6 +67,38 @@ __attribute__((noinline)) static int see_headed(struct read_plain *p, const char
 int read_see_plain(void *arg, const char *val, size_t n) {
   struct read_plain *p = arg;
   return value_tagged(store_value_tag(p->store), val, n) ? see_headed(p, val, n) : p->see(p->arg, val, n);
+}
+
+static int read_piece(void *source, const uint8_t *key, size_t klen, store_see_fn see, void *arg) {
+  const struct read_source *s = source;
+  struct read_plain piece = {.store = s->store, .see = see, .arg = arg};
+  if (s->snap) return s->snap->ops->snap_look(s->snap, key, klen, read_see_plain, &piece);
+  return s->point ? s->store->ops->point_look(s->store, s->point, key, klen, read_see_plain, &piece)
+                  : s->store->ops->look(s->store, key, klen, read_see_plain, &piece);
+}
+
+int read_split_string(const struct read_plain *p, struct read_source source, bool *replaced) {
+  struct buf value = {0};
+  if (store_reads.memory_only && split_string_needed_bytes(p->split) >= LARGE_VALUE_BYTES) return DW_WOULD_BLOCK;
+  int rc = split_string_read(p->split, read_piece, &source, &value);
+  if (rc == DW_NOT_FOUND && replaced) *replaced = true;
+  if (rc == DW_NOT_FOUND) rc = split_string_damaged();
+  if (rc == DW_OK) rc = p->see(p->arg, (const char *)value.data, value.len);
+  buf_free(&value);
+  return rc;
+}
+
+/* The key may be replaced while its pieces are read. A snapshot rules that out, but costs more. */
+__attribute__((noinline)) static int finish_split_look(struct store *store, struct read_plain *p, const uint8_t *key,
+                                                       size_t klen) {
+  struct read_source source = {.store = store};
+  bool replaced = false;
+  int rc = read_split_string(p, source, &replaced);
+  if (!replaced || (rc = store->ops->snap_create(store, &source.snap))) return rc;
+  rc = source.snap->ops->snap_look(source.snap, key, klen, read_see_plain, p);
+  if (rc == FOUND_SPLIT_STRING) rc = read_split_string(p, source, NULL);
+  source.snap->ops->snap_destroy(source.snap);
+  return rc;
 }
 
 int engine_look(dw_engine *e, const dw_read_options *ro, uint8_t ns, const void *key, size_t klen, engine_see_fn see,
@@ -74,8 +111,10 @@ int engine_look(dw_engine *e, const dw_read_options *ro, uint8_t ns, const void 
   if (rc) return rc;
   rc = read_enter(e, ro, &store, &ticket);
   if (rc == DW_OK) {
-    struct read_plain plain = {.store = store, .see = see, .arg = arg, .asks = e};
+    struct split_string split;
+    struct read_plain plain = {.store = store, .see = see, .arg = arg, .asks = e, .split = &split};
     rc = store->ops->look(store, k.internal, klen + 1, read_see_plain, &plain);
+    if (rc == FOUND_SPLIT_STRING) rc = finish_split_look(store, &plain, k.internal, klen + 1);
     if (rc == DW_OK && e->opt.max_bytes) sweep_read(e, k.internal, klen + 1); /* the test saves a call */
     store_leave(e, ticket);
   }

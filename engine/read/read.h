@@ -2,6 +2,7 @@
 #ifndef DW_ENGINE_READ_READ_H
 #define DW_ENGINE_READ_READ_H
 
+#include "engine/collections/split_string.h"
 #include "engine/core/engine.h"
 #include "engine/format/value_header.h"
 
@@ -18,12 +19,23 @@ struct read_plain {
   void *arg;
   dw_engine *asks; /* supplies now_ms at the first value that has a TTL; NULL if now_ms is already set */
   uint64_t now_ms;
-  bool any_type;          /* pass on the metadata of a collection */
-  struct value_head head; /* set if the value has a header */
+  bool any_type;              /* pass on the metadata of a collection */
+  struct value_head head;     /* set if the value has a header */
+  struct split_string *split; /* must be set for a key of a database */
 };
 /* The store_see_fn for every read of a user's value. Strips the value header, if there is one, and passes the rest to
  * `see`. Returns DW_NOT_FOUND if the value has expired, and DW_WRONG_TYPE for a collection. */
 int read_see_plain(void *plain, const char *val, size_t n);
+
+/* Where a key was read. If `snap` is set it is used, or else `point` if that is set. */
+struct read_source {
+  struct store *store;
+  struct store_snap *snap;
+  const struct store_point *point;
+};
+/* Call it if the lookup has returned FOUND_SPLIT_STRING. Passes the string to `see`. Returns DW_WOULD_BLOCK for a long
+ * one if this thread may read only from memory. A missing piece sets *replaced, or is damage if that is NULL. */
+int read_split_string(const struct read_plain *, struct read_source, bool *replaced);
 
 /* A user's key as it is stored, with its namespace as a prefix. */
 struct read_key {

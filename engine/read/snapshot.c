@@ -23,8 +23,9 @@
 struct dw_snapshot {
   struct open_handle open_handle; /* must be first */
   struct snap_point at;
-  bool flushed;    /* iterators hide the store's keys, and show only those of `run` */
-  struct run *run; /* may be NULL */
+  bool flushed;      /* iterators hide the store's keys, and show only those of `run` */
+  bool lacks_values; /* of the keys in `run`, or of those that are logged but not applied */
+  struct run *run;   /* may be NULL */
 };
 
 /* ---- a consistent view of the store -------------------------------------------------------- */
@@ -60,16 +61,29 @@ void snap_point_drop(struct snap_point *p) {
   *p = (struct snap_point){0};
 }
 
-int snap_point_get(const struct snap_point *p, const struct read_key *k, size_t klen, struct store_copy *copy) {
-  struct read_plain plain = {.store = p->ref->store, .see = store_copy_value, .arg = copy, .now_ms = p->now_ms};
-  if (withhold_check(p->e)) return DW_STALE;
-  sweep_read(p->e, k->internal, klen + 1);
-  return p->snap->ops->snap_look(p->snap, k->internal, klen + 1, read_see_plain, &plain);
+static int look_in(const struct snap_point *p, const struct read_key *k, size_t klen, struct read_plain *plain) {
+  const int rc = p->snap->ops->snap_look(p->snap, k->internal, klen + 1, read_see_plain, plain);
+  if (rc != FOUND_SPLIT_STRING) return rc;
+  return read_split_string(plain, (struct read_source){.store = p->ref->store, .snap = p->snap}, NULL);
 }
 
-int snap_point_adopt(const struct snap_point *p, struct handle_list *in, struct store_iter *it, dw_iter **out) {
+int snap_point_get(const struct snap_point *p, const struct read_key *k, size_t klen, struct store_copy *copy) {
+  struct split_string split;
+  struct read_plain plain = {
+      .store = p->ref->store, .see = store_copy_value, .arg = copy, .now_ms = p->now_ms, .split = &split};
+  if (withhold_check(p->e)) return DW_STALE;
+  sweep_read(p->e, k->internal, klen + 1);
+  return look_in(p, k, klen, &plain);
+}
+
+int snap_point_adopt(const struct snap_point *p, uint8_t ns, struct handle_list *in, struct store_iter *it,
+                     dw_iter **out) {
   atomic_fetch_add_explicit(&p->ref->refs, 1, memory_order_relaxed);
-  return iter_adopt(in, p->ref, it, &p->point, p->now_ms, out);
+  int rc = iter_adopt(in, p->ref, it, &p->point, p->now_ms, out);
+  if (rc || !iter_needs_pieces(p->e, ns) || (rc = iter_open_pieces(*out, p->snap)) == DW_OK) return rc;
+  dw_iter_destroy(*out);
+  *out = NULL;
+  return rc;
 }
 
 /* ---- creating and destroying --------------------------------------------------------------- */
@@ -190,6 +204,7 @@ int snapshot_of_logged_keys(dw_engine *e, const struct recent_writes *logged, co
   if (rc == DW_OK) rc = own_keys(e, own, ns, &keys, &s->flushed);
   if (rc == DW_OK && keys.ops) rc = sorted_run(&keys, &s->run);
   s->at.now_ms = now_ms;
+  s->lacks_values = true;
   if (s->run && !s->flushed) {
     const struct wal_pos pos = {.lsn = s->at.point.lsn, .epoch = s->at.point.epoch};
     rc = store_over_snap(s->at.snap, &pos, &s->run, 1, &s->at.snap);
@@ -241,9 +256,10 @@ int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t kle
   if (rc) return rc;
   rc = handle_enter(&s->open_handle) ? DW_OK : over();
   if (rc == DW_OK) {
-    struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = s->at.now_ms, .any_type = true};
+    struct split_string split;
+    struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = s->at.now_ms, .any_type = true, .split = &split};
     rc = withhold_check_read(s->at.e, ns);
-    if (rc == DW_OK) rc = s->at.snap->ops->snap_look(s->at.snap, k.internal, klen + 1, read_see_plain, &plain);
+    if (rc == DW_OK) rc = look_in(&s->at, &k, klen, &plain);
     *head = plain.head;
     if (rc == DW_OK) sweep_read(s->at.e, k.internal, klen + 1);
     handle_leave(&s->open_handle);
@@ -271,7 +287,10 @@ int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool
   rc = withhold_check_read(at.e, ns);
   if (rc == DW_OK) rc = at.snap->ops->snap_iter(at.snap, ns, s->flushed ? &(dw_range){"", 1, "", 1} : &r, &it);
   if (rc == DW_OK && s->flushed && s->run) rc = store_over_create(it, ns, &r, &s->run, 1, &it);
-  if (rc == DW_OK) rc = snap_point_adopt(&at, s->open_handle.in, it, out);
+  const enum split_need need = split_reads.need;
+  if (s->lacks_values) split_reads.need = SPLIT_LENGTH;
+  if (rc == DW_OK) rc = snap_point_adopt(&at, ns, s->open_handle.in, it, out);
+  split_reads.need = need;
   if (rc == DW_OK) iter_show_collections(*out, true);
   handle_leave(&s->open_handle);
   return rc;

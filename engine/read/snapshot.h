@@ -20,7 +20,7 @@ int snap_point_take(dw_engine *, const dw_read_options *, struct snap_point *);
 void snap_point_drop(struct snap_point *);
 int snap_point_get(const struct snap_point *, const struct read_key *, size_t klen, struct store_copy *);
 /* Like iter_adopt, for a store iterator that was created on this view. */
-int snap_point_adopt(const struct snap_point *, struct handle_list *, struct store_iter *, dw_iter **out);
+int snap_point_adopt(const struct snap_point *, uint8_t ns, struct handle_list *, struct store_iter *, dw_iter **out);
 
 struct recent_writes;
 /* Creates a snapshot of the store, overlaid with the keys in `ns` that are logged but not applied, and then with

@@ -133,7 +133,7 @@ static int iterate(dw_txn *t, const dw_range *range, dw_iter **out) {
   if (rc == DW_OK) rc = t->at.snap->ops->snap_iter(t->at.snap, NS_USER, range, &it);
   if (rc == DW_OK && t->batch.ops) rc = store_over_create(it, NS_USER, range, t->writes.run, t->writes.n, &it);
   if (rc == DW_OK) rc = read_set_wrap_iter(t->reads, range, it, &it);
-  return rc ? rc : snap_point_adopt(&t->at, t->open_handle.in, it, out);
+  return rc ? rc : snap_point_adopt(&t->at, NS_USER, t->open_handle.in, it, out);
 }
 
 int dw_txn_iter(dw_txn *t, const dw_range *range, dw_iter **out) {

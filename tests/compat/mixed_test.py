@@ -110,6 +110,7 @@ def collections(processes, old):
         assert "'collections'" in refusal and f"node 2 ({b.peer})" in refusal, (write, refusal)
     a.expect("0", "EXISTS k")
     a.expect("OK", "SET text 1 EX 1000")
+    a.expect("100001", f"SET long {'x' * 100000}", "EXPIRE long 1000", "APPEND long x")  # it stays a plain string
     b.await_equal(a)  # both releases compute the same checksum
     assert (a.status()["format"], a.status()["features"]) == (2, "")
 

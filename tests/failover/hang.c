@@ -1,6 +1,7 @@
 /* libdwhang.so, for LD_PRELOAD: simulates a hung disk. While the file $DW_HANG exists, no sync returns, and each
  * sync appends the name of its file to $DW_HANG. While the file $DW_HANG_READS exists, reads of the store's table files
- * do the same. While the file $DW_FAIL_READS exists, they fail with EIO. */
+ * do the same. While the file $DW_FAIL_READS exists, they fail with EIO. While the file $DW_SLOW_READS exists, they
+ * take 3 ms. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -54,6 +55,7 @@ EXPORT ssize_t read_at(int fd, void *buf, size_t n, off_t offset) {
   const char *flag = getenv("DW_HANG_READS");
   if (flag && hits_table(flag, fd)) tell(flag, fd);
   while (hits_table(flag, fd)) poll(NULL, 0, 500);
+  if (hits_table(getenv("DW_SLOW_READS"), fd)) poll(NULL, 0, 3);
   if (!hits_table(getenv("DW_FAIL_READS"), fd)) return real(fd, buf, n, offset);
   errno = EIO;
   return -1;

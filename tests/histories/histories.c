@@ -24,6 +24,7 @@
 #include "tests/support/daemons.h"
 #include "tests/support/checkers/exact_clients.h"
 #include "tests/support/faults/proxy.h"
+#include "tests/support/has_lua.h"
 #include "tests/support/checkers/register_log.h"
 #include "tests/support/checkers/registers.h"
 #include "wal/base/status.h"
@@ -142,6 +143,7 @@ static void start_exact(uint64_t *rnd) {
   for (int i = 0; i < EXACT_CLIENTS; i++) {
     register_draw(rnd, 2);
     exact_init(&exact[i], *rnd ^ (uint64_t)i << 32, i == EXACT_CLIENTS - 1);
+    exact[i].long_writes = i == 0 && has_lua();
     ck_assert_int_eq(pthread_create(&exact_threads[i], NULL, run_exact, &exact[i]), 0);
   }
 }

@@ -100,9 +100,10 @@ class Journal(Workload):
 
 
 class LongJournal(Journal):
-    """Its scripts take long enough to run on a worker."""
+    """Its scripts take long enough to run on a worker, and its strings are soon long enough to be split."""
 
     SCRIPT = "for i = 1, 1000000 do end " + Journal.SCRIPT
+    TYPES = {**Journal.TYPES, "string": (lambda key, id_: ("APPEND", key, id_ + " " * 30000), Journal.TYPES["string"][1])}
 
 
 class LargeCopies(Workload):

@@ -199,7 +199,10 @@ static void add_change(struct line *l, const dw_change *c) {
   case DW_CHANGE_SNAPSHOT_END:
   case DW_CHANGE_FAILOVER:
   case DW_CHANGE_SKIPPED: return;
-  case DW_CHANGE_DELETE: add_key(l, c, c->type == DW_TYPE_STRING ? NULL : record_key_type_name(c->type)); return;
+  case DW_CHANGE_DELETE:
+    add_key(l, c, c->type == DW_TYPE_STRING ? NULL : record_key_type_name(c->type));
+    if (c->flags & DW_CHANGE_AHEAD) add_number(l, "exact_at", c->exact_at);
+    return;
   case DW_CHANGE_DELETE_RANGE:
     add_key(l, c, NULL);
     add_bytes(l, "end", c->value);

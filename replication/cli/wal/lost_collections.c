@@ -1,4 +1,5 @@
-/* See lost_collections.h. `elements` maps a field, a list position or an entry's ID to a fate byte and the value. */
+/* See lost_collections.h. `elements` maps a field, a list position, an offset or an entry's ID to a fate byte and the
+ * value. */
 #include "replication/cli/wal/lost_collections.h"
 
 #include <inttypes.h>
@@ -277,6 +278,7 @@ int lost_collections_add(struct lost_collections *all, const struct change *c, u
   }
   l->replaces |= c->replaces;
   *renamed = c->old_ns != 0;
+  if (l->type == VALUE_SPLIT) return add_pushed(l, c);
   return l->type == VALUE_LIST ? add_list(l, c) : add_named(l, c, wall_ms);
 }
 
@@ -373,6 +375,9 @@ static void write_elements(struct writer *w, const struct lost_collection *l) {
     if (fate == FATE_KNOWN || fate == FATE_DELETED || fate == FATE_PUSHED_LEFT) continue;
     if (l->type == VALUE_STREAM) {
       write_entry(w, n);
+    } else if (l->type == VALUE_SPLIT) {
+      write_push(w, "APPEND", n);
+      finish(w);
     } else if (l->type == VALUE_LIST) {
       write_push(w, "RPUSH", n);
     } else {

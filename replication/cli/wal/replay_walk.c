@@ -82,7 +82,7 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
 }
 
 static int walk_change(struct walk *w, const struct change *c) {
-  struct replay_step s = {c->op,      sum_of(w, &c->op), c->kind == CHANGE_COLLECTION ? c : NULL, c->head.deadline_ms,
+  struct replay_step s = {c->op,      sum_of(w, &c->op), c->head.type ? c : NULL, c->head.deadline_ms,
                           w->wall_ms, w->linked};
   if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
   w->gave_back = s.sum != NULL;
@@ -102,7 +102,7 @@ static int join_staged(struct walk *w, struct change *c) {
   if (c->kind == CHANGE_INTERNAL && op->type == OP_PUT && op->key[0] == NS_ELEMENTS)
     return batch_add_record(&w->staged, &(struct batch_record){OP_PUT, NS_ELEMENTS, op->key + 1, op->klen - 1,
                                                                .val = op->val, .vlen = op->vlen});
-  if (c->kind != CHANGE_COLLECTION || !c->replaces || c->whole || c->old_ns) return DW_OK;
+  if (!c->head.type || !c->replaces || c->whole || c->old_ns) return DW_OK;
   const int rc = append_slice(&w->staged, c->records);
   c->records = buf_slice(&w->staged);
   c->whole = true;

@@ -191,14 +191,16 @@ static void print_element(const struct change *c, const struct changed_element *
   const bool deleted = e->state == ELEMENT_DELETED;
   struct slice strings = e->entry.strings, string;
   printf("    %s", deleted ? "removed" : e->state == ELEMENT_PUT ? "written" : "has");
-  if (type == VALUE_STREAM)
+  if (type == VALUE_SPLIT)
+    printf(" at %lld", (long long)e->position);
+  else if (type == VALUE_STREAM)
     printf(" %llu-%llu", (unsigned long long)e->entry.id.ms, (unsigned long long)e->entry.id.seq);
   else if (type != VALUE_LIST)
     print_slice(e->field, whole);
   else if (!deleted)
     printf(" [%llu]", (unsigned long long)e->position - (unsigned long long)list_first_position(&c->metadata));
   while (stream_take_string(&strings, &string)) print_slice(string, whole);
-  if (!deleted && (type == VALUE_HASH || type == VALUE_LIST)) print_slice(e->value, whole);
+  if (!deleted && (type == VALUE_HASH || type == VALUE_LIST || type == VALUE_SPLIT)) print_slice(e->value, whole);
   if (!deleted && type == VALUE_ZSET) printf(" %.17g", zset_score_of(e->value));
   putchar('\n');
 }
@@ -223,6 +225,10 @@ static void print_collection(const struct change *c, bool whole) {
     print_key(c->old_ns, c->old_key, whole);
   }
   printf(" (%s, ", value_type_name(m->type));
+  if (m->type == VALUE_SPLIT) {
+    printf("%llu bytes)", (unsigned long long)m->bytes);
+    return;
+  }
   if (!c->replaces && m->previous_count != m->count) printf("%llu -> ", (unsigned long long)m->previous_count);
   printf("%llu elements%s)", (unsigned long long)m->count, c->emptied ? ", deleted" : "");
 }
@@ -283,12 +289,12 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
         puts(change.kind == CHANGE_INTERNAL ? "(system) (hidden by an erasure)" : "(erased)");
         continue;
       }
-      (change.kind == CHANGE_COLLECTION ? print_collection : print_op)(&change, d->values);
+      (change.head.type ? print_collection : print_op)(&change, d->values);
       cli_print_deadline(change.head.deadline_ms);
       if (added_walk_has(&sums, change.index, &added)) printf(" (%+lld)", (long long)added);
       if (d->who) print_writer(d->who, write_user_of_commit(&c));
       puts(swept && change.kind != CHANGE_INTERNAL ? " (expired or evicted)" : "");
-      if (change.kind == CHANGE_COLLECTION) print_elements(&change, d->values);
+      if (change.head.type) print_elements(&change, d->values);
     }
     d->tag = reader.tag;
     if (rc != DW_NOT_FOUND) return rc;

@@ -18,8 +18,27 @@ from support import HOST, SOURCE, WAIT_MS, Case, address, main
 from support import dabbawal as d
 
 from dabbawal import _c, _marshal  # isort: skip
-from nodes import Etcd  # isort: skip
+from nodes import Client, Etcd  # isort: skip
 from processes import PATIENCE_S, Processes, await_, http_ok  # isort: skip
+
+
+class SplitStrings(Case):
+    def test_all_reads_show_the_whole_value_of_their_time(self):
+        db, value = self.server(), os.urandom(100000)
+        db.update({b"a": b"1", b"long": value[:-5000], b"z": b"2"})
+        with Client(db.ports()[0]) as client:
+            client.pipeline("DW.UPGRADE FINISH", ("APPEND", "long", value[-5000:]))
+            expected = [(b"a", b"1"), (b"long", value), (b"z", b"2")]
+            with db.snapshot() as snapshot, db.transaction() as transaction:
+                assert transaction[b"long"] == db[b"long"] == db.get_many([b"a", b"long"])[1] == value
+                assert db.describe(b"long").bytes == len(value)
+                cursor = db.cursor()
+                with db.batch() as batch:
+                    batch.if_value(b"long", value)
+                    del batch[b"long"]
+                await_("the cleanup", lambda: "dw_cleanup_collections:1" in client.call("INFO", "stats"))
+                assert cursor.seek(b"long") == expected[1] and snapshot[b"long"] == value
+                assert list(transaction.range()) == expected and list(snapshot.range(reverse=True)) == expected[::-1]
 
 
 class Declarations(Case):

@@ -13,7 +13,7 @@ from markers import Markers, await_complete, erase, pull, start_named
 from nodes import Refused, Router, dabbawal, peers
 from processes import await_
 from replays import diverge
-from scenes import play, says
+from scenes import BUILD, play, says
 
 SPIN = "for i = 1, 2000000 do end "  # enough to leave the log leader
 FOREVER = " while true do end"
@@ -165,6 +165,87 @@ def a_key_that_expires_meanwhile_is_not_renewed(node):
         assert (client.reply(), client.reply(), node.call("GET", "lease")) == ("OK", None, None)
 
 
+def a_script_ends_and_revives_no_key_although_keys_expire_all_the_time(node):
+    """One key expires every 5 ms. The attempt that commits must count those that expire during it as missing, and wait for that."""
+    renew = f"local kept = {{}} for i = 1, 3000 do kept[i] = redis.call('PERSIST', i) end {SPIN * 5} redis.call('SET', 'at', 1, 'PX', 10^9) return kept"
+    began_ms = int(node.start().call("TIME")[0]) * 1000
+    node.pipeline(*(("SET", i, 1, "PXAT", began_ms + 5 * i) for i in range(1, 3001)))
+    kept = node.call("EVAL", renew, 0)
+    changes = [json.loads(line) for line in dabbawal("feed", node.resp, "--no-follow", "--from", 0).splitlines() if '"at"' in line]
+    attempt_ms, committed_ms = changes[0]["expires_ms"] - 10**9, changes[0]["time_ms"]
+    last_missing_ms = began_ms + 5 * kept.count(0)
+    assert info(node, "dw_long_write_restarts") and kept == sorted(kept)
+    assert (committed_ms - attempt_ms) / 10 < last_missing_ms - attempt_ms < committed_ms - attempt_ms, (attempt_ms, last_missing_ms, committed_ms)
+
+
+def blocking_commands_move_to_a_worker_too(node):
+    node.start().pipeline(*(("RPUSH", key, *range(20000)) for key in ("first", "second")))
+    before = info(node, "dw_long_writes")
+    assert node.call("BLMPOP", 0, 1, "first", "LEFT", "COUNT", 19999)[1] == [str(i) for i in range(19999)]
+    assert info(node, "dw_long_writes") == before + 1
+    with node.connect() as client:
+        client.send("BLMPOP 0 2 none later LEFT COUNT 19999")
+        await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"])
+        node.call("RENAME", "second", "later")
+        assert len(client.reply()[1]) == 19999 and info(node, "dw_long_writes") == before + 2
+
+
+def a_blocking_command_waits_if_its_worker_finds_nothing(node):
+    """A prepared transaction deletes the list while the worker waits for its lock."""
+    node.start("--ack-timeout", "60s").call("RPUSH", "l", *range(20000))
+    txn = node.call("DW.TOKEN")
+    node.pipeline("MULTI", "DEL l", ("DW.PREPARE", txn, "ACCEPTRISK"))
+    with node.connect() as client:
+        client.send("BLMPOP 0 1 l LEFT COUNT 19999")
+        await_("the worker to start again", lambda: info(node, "dw_long_write_restarts"))
+        node.call("DW.COMMIT", txn)
+        await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"])
+        node.call("RPUSH", "l", "new")
+        assert client.reply() == ["l", ["new"]]
+
+
+def a_guarded_write_is_checked_again_after_its_worker(node):
+    node.start("--ack-timeout", "60s").call("RPUSH", "customer", *range(20000))
+    erase(node, "enables the feature")
+    mark, before = node.call("DW.ERASUREMARK"), info(node, "dw_long_writes")
+    assert len(node.call("DW.UNLESSERASED", mark, "LPOP", "customer", 10000)) == 10000 and info(node, "dw_long_writes") == before + 1
+    with lock(node, "redis.call('GET', 'target')") as script, node.connect() as client:
+        client.send(("DW.UNLESSERASED", mark, "SORT", "customer", "STORE", "target"))
+        await_("the worker to start again", lambda: info(node, "dw_long_write_restarts"))
+        erase(node, "customer")
+        kill(node, script)
+        says(error_of(client), "ERASED")
+
+
+def a_write_after_a_large_commit_sees_its_elements(node):
+    """The log leader tracks only the key of the large commit, which the frozen disk keeps from being applied."""
+    hang = pathlib.Path("hang").absolute()
+    node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", "DW_HANG": str(hang), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    node.start("--ack-timeout", "60s").call("SADD", "s", *range(20000))
+    with node.connect() as client:
+        hang.touch()
+        client.send(("SREM", "s", *range(10000)), "SADD s 1", "SISMEMBER s 2", "SREM s 3")
+        await_("the sync", hang.read_text)
+        hang.unlink()
+        assert [client.reply() for _ in range(4)] == [10000, 1, 0, 0]
+
+
+def a_slow_disk_is_read_by_workers(node):
+    slow, hang = (pathlib.Path(name).absolute() for name in ("slow", "hang"))
+    node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", "DW_SLOW_READS": str(slow), "DW_HANG_READS": str(hang),
+                "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    fill(node.start("--ack-timeout", "60s")).restart()
+    slow.touch()
+    node.pipeline("INCR other", *(("HGET", "large", f"field {i}") for i in range(100, 500, 10)))
+    with node.connect() as client:
+        hang.touch()
+        client.send(("HDEL", "large", "field 55"))
+        await_("the read", hang.read_text)
+        assert node.call("INCR", "other") == 2 and info(node, "dw_long_writes_running") == 1
+        hang.unlink()
+        assert client.reply() == 1
+
+
 def tokens_are_recorded_however_long_that_takes(node):
     tokens = node.start().pipeline(*["DW.TOKEN"] * 1000)
     node.call("DW.REPLAYED", *tokens[::2])
@@ -301,4 +382,6 @@ play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_it
      a_result_in_a_diverged_file_can_be_replayed_and_erased, pipelined_pops_share_a_commit,
      a_pipelined_commit_waits_for_its_long_prepare, a_long_prepare_does_not_wait_for_a_later_one, a_key_that_expires_meanwhile_is_not_renewed,
      tokens_are_recorded_however_long_that_takes, a_part_in_doubt_follows_the_default_mode,
-     an_erasure_removes_only_an_abandoned_result_from_a_diverged_file)
+     an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, blocking_commands_move_to_a_worker_too,
+     a_script_ends_and_revives_no_key_although_keys_expire_all_the_time, a_blocking_command_waits_if_its_worker_finds_nothing,
+     a_guarded_write_is_checked_again_after_its_worker, a_write_after_a_large_commit_sees_its_elements, a_slow_disk_is_read_by_workers)

@@ -31,7 +31,8 @@ static bool is_passing(const char *text) {
     if (strncmp(text, passing[i], strlen(passing[i])) == 0) return true;
   /* The first reservation upgrades the data format, which has to wait until every node has reported its formats. */
   return strstr(text, "the upgrade cannot start while earlier writes are in doubt") ||
-         strstr(text, "the cluster stays on data format 1 until all nodes support format 2");
+         strstr(text, "the cluster stays on data format 1 until all nodes support format 2") ||
+         strstr(text, "the feature 'collections'");
 }
 
 static void wrong(struct exact_client *c, const char *what) {
@@ -122,6 +123,21 @@ static bool settle_doubt(struct exact_client *c) {
   return true;
 }
 
+/* It reads the counter before its large commands and writes it after them, so any write in between would be lost. It
+ * fails if it finds a part of an earlier run. */
+static const char LONG_INCREMENT[] =
+    "local old, runs = redis.call('GET', KEYS[1]) or 0, redis.call('INCR', 'runs') "
+    "if runs == 1 then "
+    "  for i = 1, 220 do redis.call('HSET', 'large', i, string.rep('x', 10000)) end "
+    "  redis.call('SET', 'journal', string.rep('x', 100000)) "
+    "elseif redis.call('HLEN', 'copy') ~= 221 or redis.call('HSTRLEN', 'copy', runs % 220 + 1) ~= 10000 or "
+    "    redis.call('HGET', 'copy', 'runs') + 1 ~= runs or redis.call('STRLEN', 'journal') + 1 ~= 100000 + runs then "
+    "  return redis.error_reply('an earlier script has taken effect in part') "
+    "end "
+    "redis.call('COPY', 'large', 'copy', 'REPLACE') redis.call('HSET', 'copy', 'runs', runs) "
+    "redis.call('APPEND', 'journal', 'x') redis.call('SET', KEYS[1], old + ARGV[1]) "
+    "return old + ARGV[1]";
+
 static bool add(struct exact_client *c) {
   char by[24];
   int64_t number = 0;
@@ -130,9 +146,13 @@ static bool add(struct exact_client *c) {
   if (!settle_doubt(c)) return false;
   snprintf(by, sizeof by, "%lld", (long long)c->now.change[0].by);
   const bool once = register_draw(&c->rnd, 2); /* each attempt chooses, since both forms share one record */
-  const char *const words[] = {"DW.ONCE", c->token, "INCRBY", names[c->now.change[0].key], by};
+  /* All attempts must send the same command. A SET would end the reservations of a stock. */
+  const bool is_long = c->long_writes && c->token[35] < '4' && c->now.change[0].key < COUNTERS;
+  const char *const name = names[c->now.change[0].key];
+  const char *const *words = is_long ? (const char *[]){"DW.ONCE", c->token, "EVAL", LONG_INCREMENT, "1", name, by}
+                                     : (const char *[]){"DW.ONCE", c->token, "INCRBY", name, by};
   if (!once) wire_add(&c->wire, "DW.TOKEN", c->token, (char *)NULL);
-  wire_add_words(&c->wire, once ? words : words + 2, once ? 5 : 3);
+  wire_add_words(&c->wire, once ? words : words + 2, (once ? 5u : 3u) + (is_long ? 2u : 0u));
   wire_add(&c->wire, "DW.LSN", (char *)NULL);
   enum said said = !wire_flush(&c->wire) ? AGAIN : once ? DONE : hear(c, '+', &r);
   if (said == DONE) said = hear_write(c, ':', &number, &lsn);

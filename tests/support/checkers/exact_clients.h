@@ -24,6 +24,7 @@ struct exact_client {
   struct wire wire; /* opened by the caller */
   int node;         /* the caller's */
   bool reads;       /* accounts alone */
+  bool long_writes; /* some increments are scripts that also copy a large hash, and append to a long string */
   struct exact_event *events;
   size_t count, cap;
   unsigned long looks, asked_again, given_up, conflicts, expired;

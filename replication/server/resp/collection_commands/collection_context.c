@@ -26,7 +26,7 @@ static int check_script(const void *script) {
   return vm_check_interrupt(script);
 }
 
-static void init(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
+void key_init(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
   collection_init(c,
                   &(struct keyspace){.log = e->log,
                                      .out = e->out,
@@ -38,22 +38,23 @@ static void init(struct key_command *e, struct slice key, uint8_t type, struct c
 
 int key_open(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
   struct slice value;
-  init(e, key, type, c);
+  key_init(e, key, type, c);
   int rc = e->shared ? key_close_shared(e, true) : DW_OK;
-  if (rc == DW_OK) rc = key_get_any(e, key.data, key.n, &value.data, &value.n);
+  if (rc == DW_OK) rc = key_get_stored(e, key, &value);
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  if (e->type == VALUE_SPLIT && type != VALUE_SPLIT) return value_wrong_type(VALUE_BYTES);
   return collection_load(c, &(struct value_head){.type = e->type, .deadline_ms = e->deadline_ms}, value);
 }
 
 int key_replace(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
-  init(e, key, type, c);
+  key_init(e, key, type, c);
   const int rc = key_exists(e, key.data, key.n);
   c->exists = rc == DW_OK;
   c->may_stage = type != VALUE_BYTES;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-static int before_write(struct key_command *e, struct slice key) {
+int key_before_write(struct key_command *e, struct slice key) {
   if (e->log) return key_settle(e, key.data, key.n);
   e->needs_log_order = true;
   return dw_fail(DW_INVALID, "a collection cannot be changed by a read-only command");
@@ -64,14 +65,23 @@ int key_save(struct key_command *e, struct collection *c, enum collection_operat
     e->shared->unsaved = operation;
     return DW_OK;
   }
-  const int rc = before_write(e, c->key);
+  const int rc = key_before_write(e, c->key);
   return rc ? rc : collection_save(c, operation);
 }
 
 int key_rename_collection(struct key_command *e, struct collection *c, struct slice key,
                           enum collection_operation operation) {
-  const int rc = before_write(e, key);
+  const int rc = key_before_write(e, key);
   return rc ? rc : collection_rename(c, database_ns(e->db), key, operation);
+}
+
+int key_set_collection_expiry(struct key_command *e, struct slice key, uint64_t deadline_ms) {
+  struct collection c;
+  int rc = key_open(e, key, e->type, &c);
+  c.deadline_ms = deadline_ms;
+  if (rc == DW_OK) rc = key_save(e, &c, deadline_ms ? DID_EXPIRE : DID_PERSIST);
+  collection_close(&c);
+  return rc;
 }
 
 int key_with_collection(struct key_command *e, const struct cmd *cmd, uint8_t type, collection_command_fn run) {

@@ -304,7 +304,7 @@ static int bitfield(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("setbit", 4, CMD_WRITES, READ_AND_WRITE, run_mergeable_write, setbit, ONE_KEY, "bitmap", "key offset value", "Sets one bit of a string to 0 or 1, and returns the previous bit.", "The offset must be below 2^29. Writes the whole value to the WAL again, as APPEND does."),
+    COMMAND("setbit", 4, CMD_WRITES, READ_AND_WRITE, run_mergeable_write, setbit, ONE_KEY, "bitmap", "key offset value", "Sets one bit of a string to 0 or 1, and returns the previous bit.", "The offset must be below 2^29. Writes the whole value to the WAL again, as SETRANGE does."),
     COMMAND("getbit", 3, CMD_READ, PERM_READ, run_read_command, getbit, ONE_KEY, "bitmap", "key offset", "Returns one bit of a string.", READS_ALL),
     COMMAND("bitcount", -2, CMD_READ, PERM_READ, run_read_command, bitcount, ONE_KEY, "bitmap", "key [start end [BYTE | BIT]]", "Returns how many bits of a string, or of a part of it, are 1.", READS_ALL),
     COMMAND("bitpos", -3, CMD_READ, PERM_READ, run_read_command, bitpos, ONE_KEY, "bitmap", "key bit [start [end [BYTE | BIT]]]", "Returns the offset of the first bit of a string that has the given value.", READS_ALL),

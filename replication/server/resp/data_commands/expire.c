@@ -1,10 +1,12 @@
 /* Expiry commands: the EXPIRE and TTL families, PERSIST and GETEX.
  *
- * The expiry time is stored with the value (engine/format/value_header.h), so changing it rewrites the value. The
- * current time is the engine's time at the point where the key is read, never this machine's clock. */
+ * The expiry time is stored with the value (engine/format/value_header.h), so changing it rewrites a short
+ * string. The current time is the engine's time at the point where the key is read, never this machine's clock. */
 #include "replication/server/resp/data_commands/expire.h"
 
+#include "engine/collections/split_string.h"
 #include "replication/server/resp/collection_commands/collection_context.h"
+#include "replication/server/resp/data_commands/long_strings.h"
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
@@ -59,22 +61,17 @@ struct value_options value_options(const struct cmd *cmd, bool of_set) {
 
 /* ---- changing an expiry time ----------------------------------------------------------------------- */
 
-/* Gives the command's key, which has just been read as `val`, a new expiry time. 0 means none. */
-static int rewrite(struct key_command *e, const struct cmd *cmd, const uint8_t *val, size_t n, uint64_t deadline_ms) {
-  struct collection c;
-  if (e->type == VALUE_BYTES) return key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, deadline_ms);
-  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_BYTES, &c);
-  c.deadline_ms = deadline_ms;
-  if (rc == DW_OK) rc = key_save(e, &c, deadline_ms ? DID_EXPIRE : DID_PERSIST);
-  collection_close(&c);
-  return rc;
+/* Gives the command's key, which key_get_stored has just returned, a new expiry time. 0 means none. */
+static int rewrite(struct key_command *e, const struct cmd *cmd, struct slice stored, uint64_t deadline_ms) {
+  if (e->type == VALUE_BYTES || e->type == VALUE_SPLIT)
+    return string_set_expiry(e, cmd_arg(cmd, 1), stored, deadline_ms);
+  return key_set_collection_expiry(e, cmd_arg(cmd, 1), deadline_ms);
 }
 
 /* Like rewrite, but deletes the key if the time has passed. */
-static int set_expiry(struct key_command *e, const struct cmd *cmd, const uint8_t *val, size_t n,
-                      long long deadline_ms) {
+static int set_expiry(struct key_command *e, const struct cmd *cmd, struct slice stored, long long deadline_ms) {
   if (deadline_ms <= (long long)key_command_now_ms(e)) return key_delete(e, cmd->argv[1], cmd->argl[1]);
-  return rewrite(e, cmd, val, n, (uint64_t)deadline_ms);
+  return rewrite(e, cmd, stored, (uint64_t)deadline_ms);
 }
 
 enum { NX = 1, XX = 2, GT = 4, LT = 8 };
@@ -95,8 +92,7 @@ static bool conditions_check(unsigned all, long long old_ms, long long new_ms) {
 static int expire_as(struct key_command *e, const struct cmd *cmd, struct expiry_arg w) {
   unsigned all = 0;
   long long deadline_ms;
-  const uint8_t *val;
-  size_t n;
+  struct slice stored;
   for (size_t i = 3; i < cmd->argc; i++) {
     const unsigned one = condition_at(cmd, i);
     if (!one) return resp_error(e->reply, "ERR Unsupported option %.*s", QUOTED_ARG(cmd, i));
@@ -107,10 +103,10 @@ static int expire_as(struct key_command *e, const struct cmd *cmd, struct expiry
   if (all & GT && all & LT) return resp_error(e->reply, "ERR GT and LT options at the same time are not compatible");
   if (!cmd_int(cmd, w.at, &deadline_ms) || !to_unix_ms(w, key_command_now_ms(e), &deadline_ms))
     return expiry_arg_error(e->reply, cmd, w);
-  int rc = key_get_any(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  int rc = key_get_stored(e, cmd_arg(cmd, 1), &stored);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc || !conditions_check(all, (long long)e->deadline_ms, deadline_ms)) return resp_int(e->reply, 0);
-  rc = set_expiry(e, cmd, val, n, deadline_ms);
+  rc = set_expiry(e, cmd, stored, deadline_ms);
   return rc ? rc : resp_int(e->reply, 1);
 }
 
@@ -128,12 +124,11 @@ static int pexpireat(struct key_command *e, const struct cmd *cmd) {
 }
 
 static int persist(struct key_command *e, const struct cmd *cmd) {
-  const uint8_t *val;
-  size_t n;
-  int rc = key_get_any(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  struct slice stored;
+  int rc = key_get_stored(e, cmd_arg(cmd, 1), &stored);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (!e->deadline_ms) return resp_int(e->reply, 0);
-  rc = rewrite(e, cmd, val, n, 0);
+  rc = rewrite(e, cmd, stored, 0);
   return rc ? rc : resp_int(e->reply, 1);
 }
 
@@ -147,8 +142,10 @@ static int getex(struct key_command *e, const struct cmd *cmd) {
   const uint64_t deadline_ms = o.expiry_arg.at ? expiry_arg_time(cmd, o.expiry_arg, key_command_now_ms(e)) : 0;
   if (o.expiry_arg.at && !deadline_ms) return expiry_arg_error(e->reply, cmd, o.expiry_arg);
   rc = key_reply_value(e, rc, val, n);
-  if (rc == DW_OK && deadline_ms) return set_expiry(e, cmd, val, n, (long long)deadline_ms);
-  return rc == DW_OK && o.persist && e->deadline_ms ? key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, 0) : rc;
+  if (rc || !(deadline_ms || (o.persist && e->deadline_ms))) return rc;
+  struct slice stored = {val, n};
+  if (n >= SPLIT_STRING_MIN_BYTES && (rc = key_get_stored(e, cmd_arg(cmd, 1), &stored))) return rc;
+  return deadline_ms ? set_expiry(e, cmd, stored, (long long)deadline_ms) : rewrite(e, cmd, stored, 0);
 }
 
 /* ---- reading an expiry time ------------------------------------------------------------------------ */
@@ -166,7 +163,7 @@ static int ttl(struct key_command *e, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("expire", -3, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, expire, ONE_KEY, "generic", "key seconds [NX | XX | GT | LT]",
-            "Makes a key expire after the given number of seconds. The options add a condition: the key has no expiry time (NX), it has one (XX), or the new time is later (GT) or earlier (LT) than the current one.", "The expiry time is stored with the value, so changing it writes the whole value to the WAL again."),
+            "Makes a key expire after the given number of seconds. The options add a condition: the key has no expiry time (NX), it has one (XX), or the new time is later (GT) or earlier (LT) than the current one.", "The expiry time is stored with the value, so changing it writes a string to the WAL again, unless that is a [long string](../guides/long-commands.md#long-strings)."),
     COMMAND("pexpire", -3, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, pexpire, ONE_KEY, "generic", "key milliseconds [NX | XX | GT | LT]",
             "Makes a key expire after the given number of milliseconds. The options are those of EXPIRE.", SAME),
     COMMAND("expireat", -3, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, expireat, ONE_KEY, "generic", "key unix-time-seconds [NX | XX | GT | LT]",
@@ -177,10 +174,10 @@ static struct cmd_spec specs[] = {
     COMMAND("pttl", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the number of milliseconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
     COMMAND("expiretime", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in seconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
     COMMAND("pexpiretime", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in milliseconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
-    COMMAND("persist", 2, CMD_WRITES, PERM_WRITE, run_write_command, persist, ONE_KEY, "generic", "key", "Removes a key's expiry time, so that the key no longer expires.", "Writes the whole value to the WAL again, as EXPIRE does."),
+    COMMAND("persist", 2, CMD_WRITES, PERM_WRITE, run_write_command, persist, ONE_KEY, "generic", "key", "Removes a key's expiry time, so that the key no longer expires.", "Costs as much as EXPIRE."),
     COMMAND("getex", -2, CMD_WRITES, READ_AND_WRITE, run_write_command, getex, ONE_KEY, "string",
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-            "Returns the value of a key, and optionally sets its expiry time or removes it (PERSIST).", "Changing the expiry time writes the whole value to the WAL again."),
+            "Returns the value of a key, and optionally sets its expiry time or removes it (PERSIST).", "Changing the expiry time costs as much as EXPIRE."),
 };
 /* clang-format on */
 COMMAND_LIST(expire_commands, specs);

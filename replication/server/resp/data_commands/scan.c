@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "engine/collections/encoding.h"
+#include "engine/collections/split_string.h"
 #include "engine/core/engine.h"
 #include "engine/format/value_header.h"
 #include "engine/read/iterator.h"
@@ -47,9 +48,12 @@ static const dw_range *bounds_of(const uint8_t *pattern, size_t pattern_n, struc
 
 /* Opens an iterator on the snapshot, at the point, or else on the store. */
 static int open_iter(const struct reading *r, uint8_t ns, const dw_range *range, bool stored, dw_iter **it) {
-  if (r->point) return engine_point_iter(r->point, ns, range, stored, it);
-  return r->snapshot ? engine_snapshot_iter(r->snapshot, ns, range, stored, it)
-                     : engine_iter(r->e, &r->ro, ns, range, stored, it);
+  split_reads.need = SPLIT_LENGTH;
+  const int rc = r->point      ? engine_point_iter(r->point, ns, range, stored, it)
+                 : r->snapshot ? engine_snapshot_iter(r->snapshot, ns, range, stored, it)
+                               : engine_iter(r->e, &r->ro, ns, range, stored, it);
+  split_reads.need = SPLIT_WHOLE;
+  return rc;
 }
 
 static int reading_iter(const struct reading *r, const dw_range *range, dw_iter **it) {

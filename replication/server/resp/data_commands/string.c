@@ -8,10 +8,10 @@
 
 #include "engine/txn/counter.h"
 #include "replication/server/resp/data_commands/expire.h"
+#include "replication/server/resp/data_commands/long_strings.h"
 #include "replication/server/resp/data_commands/numbers.h"
 #include "replication/server/resp/exec/command_context.h"
-
-#define TOO_LONG "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
+#include "wal/base/minmax.h"
 
 /* ---- SET ------------------------------------------------------------------------------------------- */
 
@@ -94,22 +94,6 @@ static int msetnx(struct key_command *e, const struct cmd *cmd) {
 
 /* ---- parts of values ------------------------------------------------------------------------------- */
 
-/* Writes `n` bytes at offset `from` of the value, padding a shorter value with zeros. Replies with the new length. */
-static int write_part(struct key_command *e, const struct cmd *cmd, size_t old_n, size_t from, const uint8_t *bytes,
-                      size_t n) {
-  const int rc = key_put_part(e, cmd->argv[1], cmd->argl[1], old_n, from, bytes, n);
-  return rc ? rc : resp_int(e->reply, (long long)(from + n > old_n ? from + n : old_n));
-}
-
-static int append(struct key_command *e, const struct cmd *cmd) {
-  const uint8_t *old;
-  size_t old_n;
-  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
-  if (rc && rc != DW_NOT_FOUND) return rc;
-  if (old_n + cmd->argl[2] > DW_MAX_VALUE_BYTES) return resp_error(e->reply, TOO_LONG);
-  return write_part(e, cmd, old_n, old_n, cmd->argv[2], cmd->argl[2]);
-}
-
 static int setrange(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
@@ -119,8 +103,9 @@ static int setrange(struct key_command *e, const struct cmd *cmd) {
   int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (!cmd->argl[3]) return resp_int(e->reply, (long long)old_n);
-  if ((unsigned long long)from > DW_MAX_VALUE_BYTES - cmd->argl[3]) return resp_error(e->reply, TOO_LONG);
-  return write_part(e, cmd, old_n, (size_t)from, cmd->argv[3], cmd->argl[3]);
+  if ((unsigned long long)from > DW_MAX_VALUE_BYTES - cmd->argl[3]) return resp_error(e->reply, STRING_TOO_LONG);
+  rc = key_put_part(e, cmd->argv[1], cmd->argl[1], old_n, (size_t)from, cmd->argv[3], cmd->argl[3]);
+  return rc ? rc : resp_int(e->reply, (long long)greatest((size_t)from + cmd->argl[3], old_n));
 }
 
 /* ---- counters -------------------------------------------------------------------------------------- */
@@ -185,9 +170,9 @@ static struct cmd_spec specs[] = {
             "Sets the values of several keys in one commit.", SAME),
     COMMAND("msetnx", -3, CMD_WRITES, PERM_WRITE, run_write_command, msetnx, KEYS_AND_VALUES, "string", "key value [key value ...]",
             "Sets the values of several keys in one commit, but only if none of the keys exists.", SAME),
-    COMMAND("append", 3, CMD_WRITES, PERM_WRITE, run_mergeable_write, append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", "Writes the whole value to the WAL again, once for each transaction, script or run of pipelined APPENDs. See [Cost of large values](../guides/from-redis.md#cost-of-large-values-and-many-keys)."),
+    COMMAND("append", 3, CMD_WRITES, PERM_WRITE, run_mergeable_write, string_append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", "Writes the whole value to the WAL again, unless it is a [long string](../guides/long-commands.md#long-strings)."),
     COMMAND("setrange", 4, CMD_WRITES, PERM_WRITE, run_mergeable_write, setrange, ONE_KEY, "string", "key offset value",
-            "Overwrites a key's value from the given byte offset and returns the new length.", "Writes the whole value to the WAL again, as APPEND does."),
+            "Overwrites a key's value from the given byte offset and returns the new length.", "Writes the whole value to the WAL again, once for each transaction, script or run of pipelined SETRANGEs."),
     COMMAND("incr", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, incr, ONE_KEY, "string", "key", "Adds 1 to the integer stored at a key and returns the result.", SAME),
     COMMAND("decr", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, decr, ONE_KEY, "string", "key", "Subtracts 1 from the integer stored at a key and returns the result.", SAME),
     COMMAND("incrby", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, incrby, ONE_KEY, "string", "key increment", "Adds the increment to the integer stored at a key and returns the result.", SAME),

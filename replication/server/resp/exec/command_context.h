@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 
 #include "dabbawal.h"
+#include "engine/collections/collection.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/exec/handlers.h"
 #include "replication/server/resp/exec/overlay.h"
@@ -54,9 +55,10 @@ struct key_command {
 /* Reads a key, including the job's own writes. The value is valid until the next read or write. Returns DW_OK,
  * DW_NOT_FOUND (with *vlen 0), or an error that the command must return, such as DW_WRONG_TYPE for a collection. */
 int key_get(struct key_command *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
-/* The same for a key of any type. The value of a collection is its metadata. */
-int key_get_any(struct key_command *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
-int key_exists(struct key_command *, const uint8_t *key, size_t klen); /* key_get_any without copying the value */
+/* The same for a key of any type. The value of a collection is its metadata. So is that of a split string, whose
+ * type is then VALUE_SPLIT. */
+int key_get_stored(struct key_command *, struct slice key, struct slice *value);
+int key_exists(struct key_command *, const uint8_t *key, size_t klen);               /* for a key of any type */
 int key_length(struct key_command *, const uint8_t *key, size_t klen, size_t *vlen); /* the length of a string */
 /* Like key_get, but returns and copies only the bytes from offset `start` to `end`, as GETRANGE counts them. */
 int key_get_range(struct key_command *, const uint8_t *key, size_t klen, long long start, long long end,
@@ -83,6 +85,7 @@ int key_delete(struct key_command *, const uint8_t *key, size_t klen);
 /* Adds the value that the job has put for the key, if any, to its batch, so that a write that goes straight to the
  * batch comes after it. */
 int key_settle(struct key_command *, const uint8_t *key, size_t klen);
+bool key_is_buffered(const struct key_command *, const uint8_t *key, size_t klen); /* true if it has such a value */
 int key_flush_database(struct key_command *, unsigned db); /* deletes all keys of that database */
 uint64_t
 key_command_now_ms(const struct key_command *); /* the time that decides expiry; it does not advance during a job */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/long_write.h"
 #include "engine/core/engine.h"
@@ -37,8 +38,9 @@
 struct looking {
   struct key_command *e;
   bool any_type;
-  bool keeps; /* copy the value */
-  bool part;  /* but only the value_range from `start` to `end` */
+  bool as_stored; /* give the metadata of a split string */
+  bool keeps;     /* copy the value */
+  bool part;      /* but only the value_range from `start` to `end` */
   long long start, end;
   size_t vlen; /* the length of the value, or of that range */
 };
@@ -102,9 +104,15 @@ static int look(struct looking *l, const uint8_t *key, size_t klen, const uint8_
     *val = (const uint8_t *)bytes;
     return bytes ? DW_OK : DW_NOT_FOUND;
   }
+  split_reads = (struct split_reads){l->as_stored ? SPLIT_METADATA
+                                     : !l->keeps  ? SPLIT_LENGTH
+                                     : l->part    ? SPLIT_RANGE
+                                                  : SPLIT_WHOLE,
+                                     l->start, l->end};
   if (rc == DW_OK)
     rc = e->log ? write_view_get_any(e->log, database_ns(e->db), key, klen, see_logged, l)
                 : look_at_point(e, key, klen, l);
+  split_reads.need = SPLIT_WHOLE;
   e->looks++;
   e->hits += rc == DW_OK;
   *val = e->value.data;
@@ -116,8 +124,9 @@ int key_get(struct key_command *e, const uint8_t *key, size_t klen, const uint8_
   return look(&(struct looking){.e = e, .keeps = true}, key, klen, val, vlen);
 }
 
-int key_get_any(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
-  return look(&(struct looking){.e = e, .any_type = true, .keeps = true}, key, klen, val, vlen);
+int key_get_stored(struct key_command *e, struct slice key, struct slice *value) {
+  return look(&(struct looking){.e = e, .any_type = true, .as_stored = true, .keeps = true}, key.data, key.n,
+              &value->data, &value->n);
 }
 
 int key_get_range(struct key_command *e, const uint8_t *key, size_t klen, long long start, long long end,
@@ -261,6 +270,10 @@ int key_settle(struct key_command *e, const uint8_t *key, size_t klen) {
   const int rc = own ? add_to_batch(e, own) : DW_OK;
   if (rc || !own) return rc;
   return overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db}, true);
+}
+
+bool key_is_buffered(const struct key_command *e, const uint8_t *key, size_t klen) {
+  return buffered_value(e, key, klen) != NULL;
 }
 
 int key_flush_database(struct key_command *e, unsigned db) {

@@ -350,7 +350,8 @@ enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
 
 static enum handled run_merged(struct conn *c, const struct cmd *cmd, uint32_t most) {
   if (c->current.large_command) return large_command_run(c, cmd);
-  if (format_upgrade_need(c, cmd)) return format_upgrade_await(c, UPGRADE_REQUIRED);
+  const enum upgrade_need need = format_upgrade_need(c, cmd);
+  if (need) return format_upgrade_await(c, need);
   /* A rate limit counts each command. */
   struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd, most);
   if (!j) return run_write_command(c, cmd);

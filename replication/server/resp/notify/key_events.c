@@ -176,7 +176,7 @@ bool key_events_publish(struct channels *channels, uint32_t classes, const struc
   int rc;
   added_walk_begin(&p.increments, commit);
   while ((rc = changes_next(&r, &c)) == DW_OK) {
-    if (c.kind == CHANGE_STRING) publish_string(&p, &r, &c);
+    if (c.kind == CHANGE_STRING || c.kind == CHANGE_SPLIT_STRING) publish_string(&p, &r, &c);
     if (c.kind == CHANGE_COLLECTION) publish_collection(&p, &c);
     if (c.kind == CHANGE_KEY_DELETED && !probe_write_is_key(c.key.data, c.key.n)) publish_delete(&p, &c);
   }

@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "engine/collections/split_string.h"
 #include "engine/core/engine.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
@@ -113,6 +114,8 @@ static int read_keys(struct engine_point *p, void *arg) {
   int rc = r->array ? resp_array(r->out, cmd->argc - 1) : DW_OK;
   r->hits = 0;
   r->bytes_needed = VALUE_FRAMING_BYTES;
+  if (r->part || !answers_values(r->name))
+    split_reads = (struct split_reads){r->part ? SPLIT_RANGE : SPLIT_LENGTH, r->from, r->to};
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
     if (p && i % LOOK_AHEAD == 1) look_ahead(r, i);
     rc = p ? engine_point_look(p, database_ns(r->db), cmd->argv[i], cmd->argl[i], see_value, r)
@@ -121,6 +124,7 @@ static int read_keys(struct engine_point *p, void *arg) {
     r->hits += rc == DW_OK;
     if (rc == DW_NOT_FOUND) rc = r->counts ? DW_OK : value_reply(r, false, "", 0);
   }
+  split_reads.need = SPLIT_WHOLE;
   return rc == DW_OK && r->counts ? resp_int(r->out, (long long)r->hits) : rc;
 }
 

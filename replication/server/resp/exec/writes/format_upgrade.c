@@ -37,12 +37,14 @@ static bool requires_format_2(const struct conn *c, const struct cmd *cmd) {
   return cmd_is(cmd, 0, "select") && names_other_database(cmd, 1);
 }
 
-/* A script's needs are not known in advance. If the upgrade is not possible, the script runs without it. */
+/* A script's needs are not known in advance, and a large string is cheaper to append to once it can be split. If the
+ * upgrade is not possible, these commands run without it. */
 enum upgrade_need format_upgrade_need(const struct conn *c, const struct cmd *cmd) {
   if (engine_format(c->s->e) >= 2) return UPGRADE_NOT_NEEDED;
   if (requires_format_2(c, cmd)) return UPGRADE_REQUIRED;
-  const bool is_script = cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha");
-  return is_script && may_come(c, engine_format_ahead(c->s->e, false)) ? UPGRADE_PREFERRED : UPGRADE_NOT_NEEDED;
+  const bool prefers = cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha") ||
+                       (cmd_is(cmd, 0, "append") && engine_large_value(c->s->e, NS_USER, cmd->argv[1], cmd->argl[1]));
+  return prefers && may_come(c, engine_format_ahead(c->s->e, false)) ? UPGRADE_PREFERRED : UPGRADE_NOT_NEEDED;
 }
 
 /* Does not use wait_more, because the writes of a client that has closed its side must still run. */

@@ -1,6 +1,6 @@
 /* Merges pipelined commands that add to one key or pop from it, such as APPEND, RPUSH or LPOP, into one job.
  *
- * The log holds whole values, so each commit of an APPEND costs as much as a SET of the result, and each commit to a
+ * Each commit of an APPEND to a short string costs as much as a SET of the result, and each commit to a
  * collection logs its metadata. A job logs these once. Commands are merged if they have the same name and key, follow
  * each other directly, and have already been received. They therefore need the same permissions, and whatever fails the
  * commit would have failed each of them. Each command gets its own reply.
