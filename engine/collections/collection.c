@@ -111,6 +111,7 @@ int collection_stage(struct collection *c) {
   dw_batch part = {.tag = c->keyspace.out->tag};
   int rc = batch_check_key(c->key.data, c->key.n);
   if (rc == DW_OK) rc = (c->id_n ? put_owner : assign_id)(c, &part);
+  if (rc == DW_OK) rc = records_note_staged(c);
   if (rc == DW_OK) rc = records_write(c, &part);
   if (rc == DW_OK) rc = write_view_stage(v, &part);
   buf_free(&part.body);

@@ -82,7 +82,8 @@ struct collection {
   uint64_t saved_deadline_ms;            /* may become renewed_ms */
   struct buf inline_records;
   struct record_changes changes;
-  struct buf value; /* the record that was read last */
+  uint8_t *staged_keys; /* a Bloom filter of the records that this handle has staged, or NULL */
+  struct buf value;     /* the record that was read last */
 };
 
 /* Starts an empty collection for the key, which is borrowed. Saving it replaces whatever the key holds. */

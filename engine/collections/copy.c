@@ -1,10 +1,8 @@
 /* Copies a collection. See collection_copy in collection.h. */
 #include "engine/collections/list.h"
-#include "engine/collections/peek.h"
 #include "engine/collections/records.h"
 #include "engine/collections/zset.h"
 #include "engine/conditional/long_write.h"
-#include "engine/read/snapshot.h"
 
 #define MIN_LOGGED_BYTES 12u /* what the log needs for an element at least, besides its data */
 
@@ -48,26 +46,13 @@ static int copy_stream(struct collection *to, struct collection *from) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* Reads the records in the store's order, which is many times faster than looking each one up. */
+static int copy_record(void *to, struct slice key, struct slice value) {
+  return records_put(to, key, &value, 1);
+}
+
 static int copy_stored_records(struct collection *to, const struct collection *from) {
-  uint8_t end[COLLECTION_ID_BYTES];
-  const dw_range range = collection_record_range((struct slice){from->id, from->id_n}, end);
-  dw_snapshot *snapshot = NULL;
-  dw_iter *it = NULL;
-  int rc = write_view_store_snapshot(to->keyspace.log, &snapshot);
-  if (rc == DW_OK) rc = engine_snapshot_iter(snapshot, NS_ELEMENTS, &range, true, &it);
-  if (rc == DW_OK) dw_iter_seek_first(it);
   to->large = true;
-  for (struct slice key, value; rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
-    key.data = (const uint8_t *)dw_iter_key(it, &key.n);
-    value.data = (const uint8_t *)dw_iter_value(it, &value.n);
-    rc = key.n > from->id_n && key.n - from->id_n <= RECORD_KEY_BYTES
-             ? records_put(to, (struct slice){key.data + from->id_n, key.n - from->id_n}, &value, 1)
-             : collection_damaged(from);
-  }
-  if (rc == DW_OK) rc = dw_iter_status(it);
-  dw_iter_destroy(it);
-  dw_snapshot_destroy(snapshot);
+  const int rc = records_scan(from, 0, UINT8_MAX - 1, copy_record, to);
   to->pages = from->pages;
   copy_totals(to, from);
   return rc;
@@ -80,8 +65,7 @@ int collection_copy(struct collection *to, struct collection *from) {
   const bool is_staged = to->may_stage && v && (from->count > STAGE_RECORDS || from->bytes > STAGE_BYTES) &&
                          write_view_may_stage(v, to->key.data, to->key.n);
   if (is_staged && !write_view_on_worker(v)) return write_view_expect_long(v);
-  if (is_staged && !write_view_has_written(v, from->ns, from->key.data, from->key.n))
-    return copy_stored_records(to, from);
+  if (is_staged && records_may_scan(from)) return copy_stored_records(to, from);
   if (!is_staged && from->bytes + from->count * MIN_LOGGED_BYTES > DW_MAX_BATCH_BYTES)
     return dw_fail(DW_INVALID,
                    "the copy would exceed the size limit of a batch, %u bytes. It cannot be written in parts if the "

@@ -9,11 +9,13 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
+#include "engine/conditional/long_write.h"
 #include "engine/conditional/write_trigger.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
 #define SLOT_KEY_BYTES 7u
+#define SCAN_MIN_FIELDS 1024u /* for fewer, an iterator costs more than it saves */
 #define ELEMENT_OVERHEAD_BYTES 16u
 
 static struct slice slot_key(uint64_t slot, uint8_t out[SLOT_KEY_BYTES]) {
@@ -107,6 +109,31 @@ int map_at(struct collection *c, uint64_t slot, struct map_entry *e) {
   e->found = true;
   e->collides = false;
   return rc == DW_NOT_FOUND ? collection_damaged(c) : rc;
+}
+
+struct visitor {
+  struct collection *c;
+  map_visit_fn visit;
+  void *arg;
+};
+
+static int visit_record(void *visitor, struct slice key, struct slice value) {
+  const struct visitor *v = visitor;
+  const struct keyspace *k = &v->c->keyspace;
+  struct map_record r;
+  int rc = k->before_read ? k->before_read(k->arg) : DW_OK;
+  if (rc || (rc = write_view_step(k->log))) return rc;
+  return map_parse_record(key, value, &r) ? v->visit(v->arg, r.field, r.value) : collection_damaged(v->c);
+}
+
+int map_each(struct collection *c, map_visit_fn visit, void *arg) {
+  struct map_entry e;
+  int rc = DW_OK;
+  if (c->count >= SCAN_MIN_FIELDS && records_may_scan(c))
+    return records_scan(c, RECORD_FIELD, RECORD_LONG_FIELD, visit_record, &(struct visitor){c, visit, arg});
+  for (uint64_t slot = 0; rc == DW_OK && slot < c->count; slot++)
+    if ((rc = map_at(c, slot, &e)) == DW_OK) rc = visit(arg, e.field, e.value);
+  return rc;
 }
 
 /* ---- changing -------------------------------------------------------------------------------------- */

@@ -28,6 +28,10 @@ int map_find(struct collection *, struct slice field, struct map_entry *);
 /* Reads the field in a slot, which must be less than the count. */
 int map_at(struct collection *, uint64_t slot, struct map_entry *);
 
+/* Visits all fields in no particular order, and returns the first error of `visit`, which must not use this map. */
+typedef int (*map_visit_fn)(void *arg, struct slice field, struct slice value);
+int map_each(struct collection *, map_visit_fn visit, void *arg);
+
 /* These two use up the entry, which must be the result of the collection's latest lookup. */
 int map_store(struct collection *, struct map_entry *, struct slice value); /* `value` must not be from this map */
 int map_erase(struct collection *, struct map_entry *);                     /* the field must exist */

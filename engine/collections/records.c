@@ -7,12 +7,14 @@
 #include "engine/conditional/long_write.h"
 #include "engine/core/engine.h"
 #include "engine/conditional/conditional_write.h"
+#include "engine/read/snapshot.h"
 #include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 /* Every change logs a small collection again, and every lookup searches it from the start. */
 #define SMALL_BYTES 1024u
 #define SMALL_ELEMENTS 64u
+#define FILTER_BYTES (4u << 20)
 #define FIRST_BYTES 600u /* enough for the other changes of a typical command, so that the buffer need not grow */
 
 enum { CHANGE_PUT = 1, CHANGE_DELETE = 2 }; /* with both, the put is logged first */
@@ -106,6 +108,22 @@ static void free_changes(struct record_changes *t) {
   hash_index_free(&t->index);
 }
 
+/* Returns true if the two bits of the hash were set before. */
+static bool probe_staged(uint8_t *filter, uint64_t hash, bool set) {
+  uint8_t *byte = &filter[hash % FILTER_BYTES];
+  const uint8_t bits = (uint8_t)(1u << (hash >> 58 & 7) | 1u << (hash >> 61));
+  const bool found = (*byte & bits) == bits;
+  if (set) *byte |= bits;
+  return found;
+}
+
+int records_note_staged(struct collection *c) {
+  const struct record_change *entries = c->changes.index.entries;
+  if (!c->staged_keys && !(c->staged_keys = calloc(FILTER_BYTES, 1))) return dw_fail_nomem(FILTER_BYTES);
+  for (size_t i = 0; i < c->changes.index.count; i++) (void)probe_staged(c->staged_keys, entries[i].link.hash, true);
+  return DW_OK;
+}
+
 int records_write(struct collection *c, dw_batch *out) {
   const struct record_changes *t = &c->changes;
   const struct record_change *entries = t->index.entries;
@@ -188,11 +206,39 @@ int records_get(struct collection *c, struct slice key, struct slice *value) {
     if (e->does & CHANGE_DELETE) return DW_NOT_FOUND;
     return give(c, (struct slice){t->bytes.data + e->at + e->klen, e->vlen}, value);
   }
-  if (!c->id_n) return DW_NOT_FOUND;
+  if (!c->id_n || (c->may_stage && c->staged_keys && !probe_staged(c->staged_keys, key_hash(key.data, key.n), false)))
+    return DW_NOT_FOUND;
   uint8_t room[COLLECTION_ID_BYTES + RECORD_KEY_BYTES];
   struct value_head head;
   const int rc = keyspace_get(&c->keyspace, NS_ELEMENTS, stored_key(c, key, room), &head, &c->value);
   *value = buf_slice(&c->value);
+  return rc;
+}
+
+bool records_may_scan(const struct collection *c) {
+  struct write_view *v = c->keyspace.log;
+  return c->id_n && !c->changes.index.count && v && write_view_on_worker(v) &&
+         !write_view_has_written(v, c->ns, c->key.data, c->key.n);
+}
+
+int records_scan(const struct collection *c, uint8_t first_kind, uint8_t last_kind, record_visit_fn visit, void *arg) {
+  uint8_t from[COLLECTION_ID_BYTES + 1], to[COLLECTION_ID_BYTES + 1];
+  const dw_range range = {from, stored_key(c, (struct slice){&first_kind, 1}, from).n, to,
+                          stored_key(c, (struct slice){&(uint8_t){(uint8_t)(last_kind + 1)}, 1}, to).n};
+  dw_snapshot *snapshot = NULL;
+  dw_iter *it = NULL;
+  int rc = write_view_store_snapshot(c->keyspace.log, &snapshot);
+  if (rc == DW_OK) rc = engine_snapshot_iter(snapshot, NS_ELEMENTS, &range, true, &it);
+  if (rc == DW_OK) dw_iter_seek_first(it);
+  for (struct slice key, value; rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    key.data = (const uint8_t *)dw_iter_key(it, &key.n);
+    value.data = (const uint8_t *)dw_iter_value(it, &value.n);
+    rc = key.n - c->id_n <= RECORD_KEY_BYTES ? visit(arg, (struct slice){key.data + c->id_n, key.n - c->id_n}, value)
+                                             : collection_damaged(c);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  dw_snapshot_destroy(snapshot);
   return rc;
 }
 
@@ -222,4 +268,6 @@ int records_put_and_delete(struct collection *c, struct slice key, const struct 
 void records_free(struct collection *c) {
   free_changes(&c->changes);
   buf_free(&c->inline_records);
+  free(c->staged_keys);
+  c->staged_keys = NULL;
 }

@@ -27,6 +27,12 @@ enum record_kind {
 /* Returns DW_NOT_FOUND if there is no such record. The value is valid until the next read of the collection, and may
  * be passed to records_put. */
 int records_get(struct collection *, struct slice key, struct slice *value);
+/* Visits the records of these kinds in the store's order, which is many times faster than looking each one up. That is
+ * possible only on a worker, and for a large collection that this write has not changed. The last kind must be below
+ * 255. Returns the first error of `visit`. */
+bool records_may_scan(const struct collection *);
+typedef int (*record_visit_fn)(void *arg, struct slice key, struct slice value);
+int records_scan(const struct collection *, uint8_t first_kind, uint8_t last_kind, record_visit_fn visit, void *arg);
 /* Stores the concatenation of `count` parts. Call records_make_room first, unless the value is no larger than before.
  */
 int records_put(struct collection *, struct slice key, const struct slice *parts, size_t count);
@@ -43,6 +49,8 @@ bool records_next_inline(struct slice *rest, struct slice *key, struct slice *va
 
 /* For collection.c. Adds the changed records of a large collection that has its id to the batch. */
 int records_write(struct collection *, dw_batch *out);
+/* Call it before the changes are staged, so that the lookup of a new element rarely needs the store. */
+int records_note_staged(struct collection *);
 void records_free(struct collection *);
 
 /* Commits the changed records ahead of the key, or else clears `may_stage` (collection.c). */

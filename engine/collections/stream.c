@@ -156,19 +156,22 @@ int stream_edge_id(struct collection *c, bool last, struct stream_id *id) {
   return rc;
 }
 
-static int remove_entry(struct collection *c, struct stream_id id) {
+/* Leaves its key in the tree. */
+static int delete_entry(struct collection *c, struct stream_id id) {
   struct stream_entry entry;
   struct stream_key key;
   const int rc = stream_find(c, id, &entry);
   if (rc) return rc;
   c->count--;
   c->bytes -= strings_size(entry.strings);
-  return stream_remove_record(c, entry_key(&key, id));
+  return records_delete(c, entry_key(&key, id));
 }
 
 int stream_delete(struct collection *c, struct stream_id id) {
   struct stream_state state = stream_get_state(c);
-  const int rc = remove_entry(c, id);
+  struct stream_key key;
+  int rc = delete_entry(c, id);
+  if (rc == DW_OK) rc = tree_remove(c, entry_key(&key, id));
   if (rc == DW_OK && stream_id_compare(id, state.max_deleted_id) > 0) state.max_deleted_id = id;
   stream_set_state(c, state);
   return rc;
@@ -238,15 +241,19 @@ static int rebuild(struct collection *c, struct trim trim) {
 /* Returns DW_NOT_FOUND if it has finished before removing `most` entries. */
 static int remove_oldest(struct collection *c, struct trim trim, uint64_t most) {
   struct stream_cursor cursor = {0};
-  struct stream_id id = {0};
+  struct stream_id id = {0}, first = {0};
+  struct stream_key key;
+  const uint64_t before = c->count;
   if (c->count <= trim.max_length && !stream_id_compare(trim.min_id, STREAM_MIN_ID)) return DW_NOT_FOUND;
   int rc = stream_seek_entries(&cursor, c, STREAM_MIN_ID, STREAM_MAX_ID, false);
   for (; rc == DW_OK && most && (rc = stream_next_id(&cursor, &id)) == DW_OK; most--) {
     const bool keep = c->count <= trim.max_length && stream_id_compare(id, trim.min_id) >= 0;
-    rc = keep ? DW_NOT_FOUND : stream_must_exist(c, remove_entry(c, id));
+    if (c->count == before) first = id;
+    rc = keep ? DW_NOT_FOUND : stream_must_exist(c, delete_entry(c, id));
   }
   stream_cursor_free(&cursor);
-  return rc;
+  const int failed = rc && rc != DW_NOT_FOUND ? rc : tree_remove_run(c, entry_key(&key, first), before - c->count);
+  return failed ? failed : rc;
 }
 
 /* The number of entries below min_id is not known in advance. So the rounds double in size, and after each one a walk

@@ -182,7 +182,7 @@ static void path_free(struct path *p) {
 static int read_and_add(struct collection *c, struct path *p, const struct step *s, int change, struct counts *k) {
   const int rc = counts_read(c, s->number, &s->page, k);
   if (rc) return rc;
-  for (size_t i = 0; s->number == ROOT && i < k->n; i++) p->lacks_counts |= !k->of[i];
+  p->lacks_counts |= s->number == ROOT && first_unknown(k) < k->n;
   if (k->of[s->entry.index]) k->of[s->entry.index] += (uint64_t)change;
   return DW_OK;
 }
@@ -252,16 +252,39 @@ static int remove_entry(struct collection *c, struct step *s) {
   return rc || !counted ? rc : counts_write(c, s->number, k.of, k.n);
 }
 
-int tree_remove(struct collection *c, struct slice key) {
+/* Removes the key and up to *count - 1 later ones of its leaf, and sets *count to their number. */
+static int remove_from_leaf(struct collection *c, struct slice key, uint64_t *count) {
   struct path p;
-  int rc = find_path(c, key, &p);
+  struct entry next;
+  int rc = find_path(c, key, &p), removed = p.found;
   size_t i = p.depth;
+  for (struct step *leaf = &p.step[i - 1];
+       p.found && (uint64_t)removed < *count && entry_at(&leaf->page, leaf->entry.end, &next); removed++)
+    leaf->entry.end = next.end;
   while (rc == DW_OK && p.found && i > 0) {
     struct step *s = &p.step[--i];
     rc = remove_entry(c, s);
     if (s->page.len > 1) break;
   }
-  return finish_change(c, &p, i, -1, rc);
+  *count = (uint64_t)removed;
+  return finish_change(c, &p, i, p.found ? -removed : -1, rc);
+}
+
+int tree_remove(struct collection *c, struct slice key) {
+  return remove_from_leaf(c, key, &(uint64_t){1});
+}
+
+int tree_remove_run(struct collection *c, struct slice first, uint64_t count) {
+  struct tree_cursor cursor = {0};
+  struct slice key = first;
+  int rc = DW_OK;
+  for (uint64_t removed = count; rc == DW_OK && count; removed = count) {
+    if ((rc = remove_from_leaf(c, key, &removed)) == DW_OK && !removed) rc = DW_NOT_FOUND;
+    count -= removed;
+    if (rc == DW_OK && count && (rc = tree_seek(&cursor, c, first, false)) == DW_OK) rc = tree_next(&cursor, &key);
+  }
+  tree_cursor_free(&cursor);
+  return rc == DW_NOT_FOUND ? collection_damaged(c) : rc;
 }
 
 /* ---- cursors --------------------------------------------------------------------------------------- */

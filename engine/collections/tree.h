@@ -11,6 +11,8 @@
  * key is already present or absent. Neither makes a small collection large; the caller makes room for the key. */
 int tree_insert(struct collection *, struct slice key);
 int tree_remove(struct collection *, struct slice key);
+/* Removes `count` consecutive keys, which must exist and begin with `first`. It changes each leaf only once. */
+int tree_remove_run(struct collection *, struct slice first, uint64_t count);
 
 /* A position in the tree. The tree may change while the cursor is in use, but the cursor may then miss a new key
  * or return a removed one that is still ahead of it. Zero-initialize the struct; its fields are private. */

@@ -152,12 +152,6 @@ int tree_rank(struct collection *c, struct slice key, uint64_t *rank) {
 
 /* ---- counting for writes --------------------------------------------------------------------------- */
 
-static size_t first_unknown(const struct counts *k) {
-  size_t i = 0;
-  while (i < k->n && k->of[i]) i++;
-  return i;
-}
-
 static int read_inner(struct collection *c, uint64_t number, unsigned *level, struct inner *in) {
   struct buf page = {0};
   int rc = tree_read_page(c, number, *level, &page);

@@ -76,6 +76,12 @@ struct counts {
   uint64_t of[MAX_CHILDREN];
 };
 
+static inline size_t first_unknown(const struct counts *k) {
+  size_t i = 0;
+  while (i < k->n && k->of[i]) i++;
+  return i;
+}
+
 static inline bool has_counts(const struct collection *c, unsigned level) {
   return level >= 2 && c->type == VALUE_ZSET;
 }

@@ -53,6 +53,22 @@ int zset_erase(struct collection *c, struct map_entry *e) {
   return rc;
 }
 
+int zset_erase_in_run(struct collection *c, struct zset_run *run, struct slice member, double score) {
+  struct map_entry e;
+  int rc = map_find(c, member, &e);
+  if (rc || !e.found) return rc ? rc : collection_damaged(c);
+  if (run->reverse) run->first.len = 0;
+  if (!run->first.len) rc = make_key(&run->first, sortable(score), member);
+  run->count++;
+  return rc ? rc : map_erase(c, &e);
+}
+
+int zset_end_run(struct collection *c, struct zset_run *run, int rc) {
+  if (rc == DW_OK) rc = tree_remove_run(c, buf_slice(&run->first), run->count);
+  buf_free(&run->first);
+  return rc;
+}
+
 int zset_put(struct collection *c, struct slice member, double score) {
   struct map_entry e;
   const int rc = map_find(c, member, &e);

@@ -22,4 +22,14 @@ int zset_rank(struct collection *, double score, struct slice member, bool after
 /* Like tree_next. */
 int zset_next(struct tree_cursor *, struct slice *member, double *score);
 
+/* Removes consecutive members as a cursor visits them. Their tree keys stay until zset_end_run, which must be called
+ * in any case, and passes on an error in `rc`. Zero the struct, and set `reverse` if the cursor moves backwards. */
+struct zset_run {
+  bool reverse;
+  struct buf first;
+  uint64_t count;
+};
+int zset_erase_in_run(struct collection *, struct zset_run *, struct slice member, double score);
+int zset_end_run(struct collection *, struct zset_run *, int rc);
+
 #endif

@@ -68,7 +68,7 @@ int lock_waits_fail(const dw_engine *e, const struct write_request *r) {
                    kind == LONG_WAIT_FOR_SLOT
                        ? "this or an earlier write of this client is long, and all workers for long writes are busy"
                    : kind == LONG_WAIT_FOR_OWN_WORKER
-                       ? "this write is long or follows a long one, and the queue of writes is too long"
+                       ? "this or an earlier write of this client is long, and the log leader was too busy to commit it"
                    : r->behind_lock
                        ? "an earlier write of this client waits for a key that a long command or script is using"
                        : "a long command or script is using one of the keys");

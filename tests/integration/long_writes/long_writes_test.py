@@ -308,6 +308,21 @@ def large_results_are_whole_on_followers_and_in_the_feed(primary, follower):
     assert {change["field"]: change["value"] for change in feed if change.get("key") == "copy" and "field" in change} == FIELDS
 
 
+def large_combinations_and_removals_have_the_right_members(node):
+    rng = random.Random(58)
+    names = [f"{i:05}" * (1 if i % 50 else 60) for i in range(18000)]  # some are stored under their hash
+    a, b = (set(rng.sample(names, 12000)) for _ in range(2))
+    node.start().pipeline(("SADD", "a", *a), ("SADD", "b", *b))
+    for command, expected in (("SUNIONSTORE", a | b), ("SINTERSTORE", a & b), ("SDIFFSTORE", a - b)):
+        assert node.call(command, "t", "a", "b") == len(expected) and set(node.call("SMEMBERS", "t")) == expected, command
+    assert node.pipeline("MULTI", ("SREM", "a", gone := min(a - b)), "SDIFFSTORE t a b", ("SADD", "a", gone), "EXEC")[-1][1] == len(a - b) - 1
+    assert node.call("ZUNIONSTORE", "z", 2, "a", "b", "AGGREGATE", "MAX") == len(members := sorted(a | b))
+    node.pipeline("ZREMRANGEBYRANK z 1000 8999", "ZPOPMAX z 3000", "ZPOPMIN z 300")
+    members = (members[:1000] + members[9000:])[300:-3000]
+    assert node.call("ZRANGE", "z", 0, -1) == members
+    assert node.pipeline(*(("ZRANK", "z", name) for name in members[::37])) == list(range(0, len(members), 37))
+
+
 def the_cleanup_spares_an_unfinished_result_until_it_is_abandoned(node):
     fill(fill(node.start()), "old").set("target", "before")
     with lock(node, "redis.call('COPY', 'large', 'target', 'REPLACE')"):
@@ -384,4 +399,5 @@ play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_it
      tokens_are_recorded_however_long_that_takes, a_part_in_doubt_follows_the_default_mode,
      an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, blocking_commands_move_to_a_worker_too,
      a_script_ends_and_revives_no_key_although_keys_expire_all_the_time, a_blocking_command_waits_if_its_worker_finds_nothing,
-     a_guarded_write_is_checked_again_after_its_worker, a_write_after_a_large_commit_sees_its_elements, a_slow_disk_is_read_by_workers)
+     a_guarded_write_is_checked_again_after_its_worker, a_write_after_a_large_commit_sees_its_elements, a_slow_disk_is_read_by_workers,
+     large_combinations_and_removals_have_the_right_members)

@@ -61,6 +61,7 @@ static int spop(struct key_command *e, const struct cmd *cmd) {
 enum set_operator { INTERSECTION, UNION, DIFFERENCE };
 
 struct combination {
+  struct key_command *e;
   enum set_operator op;
   bool replies, stores;
   uint64_t limit;          /* stop after this many members; 0: no limit */
@@ -100,8 +101,12 @@ static int open_sources(struct key_command *e, const struct cmd *cmd, size_t fir
   return rc;
 }
 
-/* Adds a member of a source to the result, unless another source rules it out. */
-static int consider(struct key_command *e, struct combination *k, struct slice member) {
+/* Adds a member of a source to the result, unless another source rules it out. Returns DW_NOT_FOUND at the limit. */
+static int consider(void *combination, struct slice member, struct slice no_value) {
+  struct combination *k = combination;
+  struct key_command *e = k->e;
+  (void)no_value;
+  if (k->limit && k->found == k->limit) return DW_NOT_FOUND;
   const uint64_t before = k->found;
   int rc = key_count_work(e);
   for (size_t i = 1; rc == DW_OK && k->op != UNION && i < k->set_count; i++) {
@@ -119,14 +124,10 @@ static int consider(struct key_command *e, struct combination *k, struct slice m
 
 static int find_members(struct key_command *e, struct combination *k) {
   int rc = DW_OK;
-  for (size_t i = 0; i < k->set_count && (i == 0 || k->op == UNION); i++) {
-    for (uint64_t slot = 0; rc == DW_OK && slot < k->sets[i].count && (!k->limit || k->found < k->limit); slot++) {
-      struct map_entry entry;
-      rc = map_at(&k->sets[i], slot, &entry);
-      if (rc == DW_OK) rc = consider(e, k, entry.field);
-    }
-  }
-  return rc;
+  k->e = e;
+  for (size_t i = 0; rc == DW_OK && i < k->set_count && (i == 0 || k->op == UNION); i++)
+    rc = map_each(&k->sets[i], consider, k);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 /* The sources are the n arguments from `first`. A result is stored at argument 1. */

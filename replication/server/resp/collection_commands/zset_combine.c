@@ -104,17 +104,17 @@ static int take_member(void *arg, struct slice member, double score) {
   return sort_buffer_add(&k->result, member, total, (struct slice){0});
 }
 
+static int take_set_member(void *arg, struct slice member, struct slice no_value) {
+  (void)no_value;
+  return take_member(arg, member, 1);
+}
+
 static int read_input(struct combination *k, struct input *in) {
   const struct zset_range all = zset_ranks(0, -1, false);
   uint64_t count;
-  int rc = DW_OK;
   k->reading = in;
   if (in->c.type == VALUE_ZSET) return zset_walk(&in->c, &all, take_member, k, &count);
-  for (uint64_t slot = 0; rc == DW_OK && slot < in->c.count; slot++) {
-    struct map_entry entry;
-    rc = map_at(&in->c, slot, &entry);
-    if (rc == DW_OK) rc = take_member(k, entry.field, 1);
-  }
+  const int rc = map_each(&in->c, take_set_member, k);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 

@@ -176,14 +176,13 @@ struct removal {
   struct collection *c;
   zset_visit_fn visit;
   void *arg;
+  struct zset_run run;
 };
 
 static int remove_member(void *arg, struct slice member, double score) {
-  const struct removal *r = arg;
-  struct map_entry entry;
-  int rc = r->visit ? r->visit(r->arg, member, score) : DW_OK;
-  if (rc == DW_OK) rc = map_find(r->c, member, &entry);
-  return rc ? rc : entry.found ? zset_erase(r->c, &entry) : collection_damaged(r->c);
+  struct removal *r = arg;
+  const int rc = r->visit ? r->visit(r->arg, member, score) : DW_OK;
+  return rc ? rc : zset_erase_in_run(r->c, &r->run, member, score);
 }
 
 int zset_remove_range(struct collection *c, const struct zset_range *r, zset_visit_fn visit, void *arg,
@@ -197,7 +196,8 @@ int zset_remove_range(struct collection *c, const struct zset_range *r, zset_vis
       return rc;
     }
   }
-  return zset_walk(c, r, remove_member, &(struct removal){c, visit, arg}, count);
+  struct removal removal = {c, visit, arg, {.reverse = r->reverse}};
+  return zset_end_run(c, &removal.run, zset_walk(c, r, remove_member, &removal, count));
 }
 
 int zset_reply_member(void *member_reply, struct slice member, double score) {

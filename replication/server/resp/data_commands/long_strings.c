@@ -19,11 +19,13 @@ static bool may_use_pieces(const struct key_command *e, struct slice key, size_t
 
 /* For the plain string that was read last. */
 static bool should_split(const struct key_command *e, struct slice key, size_t length) {
-  return length >= SPLIT_STRING_MIN_BYTES && !e->first_reserved && e->out->tag && !key_is_buffered(e, key.data, key.n) &&
+  return length >= SPLIT_STRING_MIN_BYTES && !e->first_reserved && e->out->tag &&
+         !key_is_buffered(e, key.data, key.n) &&
          features_check(e->job->server->e, BLOCK_FEATURE_SPLIT_STRINGS) == DW_OK && may_use_pieces(e, key, length);
 }
 
-static int split(struct key_command *e, struct slice key, struct slice value, struct slice added, uint64_t deadline_ms) {
+static int split(struct key_command *e, struct slice key, struct slice value, struct slice added,
+                 uint64_t deadline_ms) {
   struct collection c;
   key_init(e, key, VALUE_SPLIT, &c);
   c.may_stage = true;
