@@ -60,9 +60,9 @@ struct changed_element {
   struct stream_entry entry; /* of a stream; only the ID if deleted */
 };
 
-/* Lists the elements that a CHANGE_COLLECTION shows, in no particular order. If the change is `whole`, removed elements
- * may be absent instead of ELEMENT_DELETED. Consumer groups are not listed. Set *at to {0} first. Returns false at the
- * end. */
+/* Lists the elements that a CHANGE_COLLECTION or CHANGE_SPLIT_STRING shows, in no particular order. If the change is
+ * `whole`, removed elements may be absent instead of ELEMENT_DELETED. Consumer groups are not listed. Set *at to {0}
+ * first. Returns false at the end. */
 struct element_cursor {
   size_t offset;
   unsigned record;

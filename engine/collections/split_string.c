@@ -74,12 +74,12 @@ int split_string_read(const struct split_string *s, piece_reader_fn read, void *
   const size_t end = needed_range(s, &at);
   memcpy(key + 1, s->id, s->id_n);
   out->len = 0;
-  int rc = buf_reserve(out, s->length);
+  int rc = buf_reserve(out, at < end ? s->length : 1);
   for (; rc == DW_OK && at < end; at += PIECE_BYTES) {
     const size_t klen = 1 + s->id_n + piece_key(at / PIECE_BYTES, key + 1 + s->id_n).n;
     rc = read(source, key, klen, fill_gap, &(struct gap){out->data + at, least(PIECE_BYTES, end - at)});
   }
-  if (rc == DW_OK) out->len = s->length;
+  if (rc == DW_OK && split_reads.need == SPLIT_WHOLE) out->len = s->length;
   return rc;
 }
 
@@ -95,7 +95,10 @@ int split_string_append(struct collection *c, struct slice bytes) {
     struct slice parts[] = {{0}, {bytes.data, added}};
     if (used) rc = records_get(c, key, &parts[0]);
     if (rc == DW_NOT_FOUND || (rc == DW_OK && parts[0].n != used)) return collection_damaged(c);
+    const bool may_stage = c->may_stage, is_full = used + added == PIECE_BYTES;
+    c->may_stage &= is_full; /* readers of the log expect each staged piece only once */
     if (rc == DW_OK) rc = records_put(c, key, parts, 2);
+    if (!is_full) c->may_stage = may_stage;
     c->count += !used;
     c->bytes += added;
     bytes = (struct slice){bytes.data + added, bytes.n - added};

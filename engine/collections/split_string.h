@@ -42,8 +42,8 @@ size_t split_string_needed_bytes(const struct split_string *); /* according to s
 
 /* Looks up a key that includes its namespace, and passes its value to `see`, without any header. */
 typedef int (*piece_reader_fn)(void *source, const uint8_t *key, size_t klen, store_see_fn see, void *arg);
-/* Replaces the content of *out with the string. Returns DW_NOT_FOUND if its key has been replaced and a piece is
- * gone, DW_NO_MEMORY, or an error of the reader. */
+/* Replaces the content of *out with the string. Its length stays 0 unless the whole string is needed. Returns
+ * DW_NOT_FOUND if its key has been replaced and a piece is gone, DW_NO_MEMORY, or an error of the reader. */
 int split_string_read(const struct split_string *, piece_reader_fn, void *source, struct buf *out);
 int split_string_damaged(void); /* returns DW_CORRUPT; for a piece that is missing although its key refers to it */
 

@@ -159,7 +159,10 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
   size_t n = r->body_bytes - r->ext_bytes;
   struct conditional_writes *x = e->conditional_writes;
   if (body || request_own_body(e, r, &body, &n) == DW_OK) {
-    (r->long_write && r->ops > TRACKED_OPS ? tracking_add_keys : tracking_add_body)(x->logged, lsn, body, n);
+    if (r->long_write && r->ops > TRACKED_OPS)
+      tracking_add_keys(x, lsn, body, n);
+    else
+      tracking_add_body(x->logged, lsn, body, n);
     if (wakes) wait_table_note(&x->writes, body, n);
   } else { /* no memory to decompress it; lookups wait until it is applied */
     recent_writes_clear(x->logged, lsn);

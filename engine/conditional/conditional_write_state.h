@@ -26,6 +26,7 @@ struct conditional_writes {
   dw_lsn end;
   uint64_t epoch;
   struct recent_writes *logged; /* NULL if it was not needed recently */
+  dw_lsn keys_only_lsn;         /* a commit up to here may have changed elements without updating their entries */
   uint64_t used_ns;             /* when `logged` was last needed */
   dw_batch out;                 /* the operations of the write that is being decided */
   struct buf bodies, scratch;
@@ -71,7 +72,7 @@ struct write_view {
 int tracking_sync_with_log(dw_engine *, const struct conditional_group *);
 void tracking_add_body(struct recent_writes *, dw_lsn, const uint8_t *body, size_t n);
 /* The same without the elements of collections, which would take long and push out other writes. */
-void tracking_add_keys(struct recent_writes *, dw_lsn, const uint8_t *body, size_t n);
+void tracking_add_keys(struct conditional_writes *, dw_lsn, const uint8_t *body, size_t n);
 
 /* Returns the request's own operations. For a large write that was built in advance, they may exist only in its block,
  * and are then valid until the next call. */

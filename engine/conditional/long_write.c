@@ -276,7 +276,8 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
   return wait_for(v, LONG_WAIT_FOR_OWN_WORKER, r->number);
 }
 
-/* A key may still expire while the result of a timely attempt is handed over, as it may during any commit. */
+/* If the attempt has ended within its allowed time, its keys were alive then. One may still expire while the result is
+ * handed over, as it may during any commit. */
 static bool has_read_expired_key(const struct write_view *v, const struct long_write *w) {
   return w->took_ms > w->allowed_ms && deadline_passed(w->first_deadline_ms, write_view_now_ms(v));
 }

@@ -13,8 +13,10 @@ void tracking_add_body(struct recent_writes *t, dw_lsn lsn, const uint8_t *body,
 }
 
 /* Elements are reached only through their key. A write that reads such a key finds no value, and so waits until the
- * store has the commit. */
-void tracking_add_keys(struct recent_writes *t, dw_lsn lsn, const uint8_t *body, size_t n) {
+ * store has the commit. It must then ignore the older entries of the elements; see keys_only_lsn. */
+void tracking_add_keys(struct conditional_writes *x, dw_lsn lsn, const uint8_t *body, size_t n) {
+  struct recent_writes *t = x->logged;
+  x->keys_only_lsn = lsn;
   struct wal_op op;
   for (size_t at = 0; body_next_op(body, n, &at, &op) == DW_OK;)
     if (op.key[0] != NS_ELEMENTS) (ns_is_database(op.key[0]) ? recent_writes_add_key : recent_writes_add)(t, lsn, &op);

@@ -120,8 +120,8 @@ static int look_on_worker(struct write_view *v, const uint8_t *key, size_t klen,
   if (ns_is_database(key[0]))
     rc = long_write_lock(v, &(struct key_lock){.ns = key[0], .key = {key + 1, klen - 1}}, key);
   else if (key[0] != NS_ELEMENTS && key[0] != NS_DEADLINES)
-    rc = dw_fail(DW_INVALID, "nothing was done: a transaction that takes long enough to move to a worker cannot use "
-                             "reservations or administrative commands; send those separately");
+    rc = dw_fail(DW_INVALID,
+                 "nothing was done: a write that has moved to a worker can read only keys and their elements");
   if (rc == DW_OK) rc = find_own_write(v, key, klen, &c);
   if (rc || c) return rc ? rc : see_change(v->own_writes, c, s);
   s->now_ms = long_write_expiry_ms(v);
@@ -142,6 +142,7 @@ static int look(struct write_view *v, const uint8_t *key, size_t klen, struct se
   if (c) return see_change(v->own_writes, c, s);
   c = recent_writes_find(logged, key, klen);
   const dw_lsn applied = applied_now(v);
+  if (c && c->lsn < v->e->conditional_writes->keys_only_lsn && c->lsn <= applied) c = NULL; /* the store is newer */
   if (c && c->lsn > applied) v->unsettled = true;
   if (c && (c->type != OP_PUT || c->kept)) return see_change(logged, c, s);
   struct wal_op put;
@@ -179,7 +180,7 @@ static int see_split_string(struct write_view *v, const struct seeing *s) {
   int rc = split_string_needed_bytes(s->split) >= LARGE_VALUE_BYTES ? write_view_expect_long(v) : DW_OK;
   if (rc == DW_OK && (rc = split_string_read(s->split, read_piece, v, &value)) == DW_NOT_FOUND)
     rc = split_string_damaged();
-  if (rc == DW_OK) rc = s->see(s->arg, &s->head, (const char *)value.data, value.len);
+  if (rc == DW_OK) rc = s->see(s->arg, &s->head, (const char *)value.data, s->split->length);
   buf_free(&value);
   return rc;
 }

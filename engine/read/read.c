@@ -83,7 +83,7 @@ int read_split_string(const struct read_plain *p, struct read_source source, boo
   int rc = split_string_read(p->split, read_piece, &source, &value);
   if (rc == DW_NOT_FOUND && replaced) *replaced = true;
   if (rc == DW_NOT_FOUND) rc = split_string_damaged();
-  if (rc == DW_OK) rc = p->see(p->arg, (const char *)value.data, value.len);
+  if (rc == DW_OK) rc = p->see(p->arg, (const char *)value.data, p->split->length);
   buf_free(&value);
   return rc;
 }

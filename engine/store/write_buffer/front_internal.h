@@ -43,11 +43,10 @@ struct front {
   /* Changes before each store write, and is odd during one that bypasses the buffer. No two stores of a process share a
    * value, so it also serves as the version of a prefetch_entry. */
   atomic_uint_fast64_t sent;
-  atomic_uint_fast64_t file_read_ns; /* the moving average of lookups that may read a file */
-  uint32_t sort_from;                /* the job sorts the active memtable once it has this many entries */
-  bool many_runs;                    /* an iterator found runs that should be merged */
-  int rc;                            /* the error if the store refused the last write */
-  bool there;                        /* `job` is running or scheduled */
+  uint32_t sort_from; /* the job sorts the active memtable once it has this many entries */
+  bool many_runs;     /* an iterator found runs that should be merged */
+  int rc;             /* the error if the store refused the last write */
+  bool there;         /* `job` is running or scheduled */
   struct thread_pool_job job;
   struct thread_pool_job flusher; /* runs asynchronous flushes */
   bool flushing;
@@ -58,6 +57,7 @@ struct front {
   char flush_why[300];
   struct pacing *pacing; /* may be NULL */
   struct pacing_load load;
+  atomic_uint_fast64_t file_read_ns; /* the moving average of lookups that may read a file */
 };
 
 static inline struct front *front_of(struct store *s) {

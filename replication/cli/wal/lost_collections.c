@@ -375,9 +375,6 @@ static void write_elements(struct writer *w, const struct lost_collection *l) {
     if (fate == FATE_KNOWN || fate == FATE_DELETED || fate == FATE_PUSHED_LEFT) continue;
     if (l->type == VALUE_STREAM) {
       write_entry(w, n);
-    } else if (l->type == VALUE_SPLIT) {
-      write_push(w, "APPEND", n);
-      finish(w);
     } else if (l->type == VALUE_LIST) {
       write_push(w, "RPUSH", n);
     } else {
@@ -390,12 +387,31 @@ static void write_elements(struct writer *w, const struct lost_collection *l) {
   }
 }
 
+/* One command writes all bytes, so that no reader sees a part of them, and no other append comes in between. */
+static void write_string(struct writer *w, const struct lost_collection *l) {
+  struct buf bytes = {0};
+  for (const struct treap_node *n = treap_first(l->elements); n && !w->out.rc; n = treap_after(l->elements, n))
+    w->out.rc = append_slice(&bytes, value_of(n));
+  begin(w, l->replaces ? "SET" : "APPEND");
+  load_command_add(&w->out, buf_slice(&bytes));
+  buf_free(&bytes);
+  if (l->replaces && l->deadline_ms) {
+    load_command_word(&w->out, "PXAT");
+    load_command_format(&w->out, "%" PRIu64, l->deadline_ms);
+  }
+  finish_element(w, name_of(treap_first(l->elements)), false);
+}
+
 int lost_collection_write(const struct lost_collection *l, struct slice key, bool exists, lost_command_fn send,
                           void *arg) {
   struct writer w = {.replaces = l->replaces, .key = key, .send = send, .arg = arg};
   w.out = (struct load_command){.send = send_command, .arg = &w};
-  if (l->replaces) begin(&w, "DEL");
-  write_elements(&w, l);
+  if (l->type == VALUE_SPLIT && l->elements) {
+    write_string(&w, l);
+  } else {
+    if (l->replaces) begin(&w, "DEL");
+    write_elements(&w, l);
+  }
   if (l->deadline_ms && (l->sets_expiry || l->replaces || !exists)) {
     begin(&w, "PEXPIREAT");
     load_command_format(&w.out, "%" PRIu64, l->deadline_ms);

@@ -523,15 +523,12 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
 
 /* Fails if a replay that has reached its end may have left keys in a state that the old primary never had. */
 static int check_outcome(const struct replay *r) {
-  if (!r->run.lost_commits && !r->doubtful) return DW_OK;
-  return dw_fail(DW_CONFLICT,
-                 "the replay has reached its end, but %llu keys or elements are listed with \"cannot replay\"%s",
-                 (ull)r->doubtful,
-                 !r->run.lost_commits
-                     ? "; check them"
-                     : ", and an erasure has removed transactions since the replay began. The interrupted replay may "
-                       "have written some of their other keys. "
-                       "Check the listed keys, and those that your application writes together with the erased ones");
+  if (r->doubtful) printf("Check the %llu keys or elements that are listed with \"cannot replay\"\n", (ull)r->doubtful);
+  if (!r->run.lost_commits)
+    return r->doubtful ? dw_fail(DW_CONFLICT, "the replay has ended, but has left out some writes") : DW_OK;
+  return dw_fail(DW_CONFLICT, "the replay has ended, but an erasure has removed transactions since it began. The "
+                              "interrupted replay may have written some of their other keys, "
+                              "so check the keys that your application writes together with the erased ones");
 }
 
 static int replay_file(const char *file, const struct replay_options *o) {

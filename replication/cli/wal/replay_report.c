@@ -108,6 +108,8 @@ void replay_report_collection(struct replay_report *r, struct group_op *op, cons
   const bool changes = written || (op->there && (removed || l->replaces || l->sets_expiry));
   if (deadline_passed(op->deadline_ms, r->now_ms))
     skipped = why_expired(op);
+  else if (changes && l->type == VALUE_SPLIT && !l->replaces && !exists)
+    skipped = "the file has only the end of this string, and the primary lacks the key";
   else if (changes && op->there && r->options->only_missing)
     skipped = "the key exists on the primary";
   else if (changes && exists && !l->replaces && !resp_reader_begins(type, name))

@@ -178,16 +178,16 @@ def a_script_ends_and_revives_no_key_although_keys_expire_all_the_time(node):
     assert (committed_ms - attempt_ms) / 10 < last_missing_ms - attempt_ms < committed_ms - attempt_ms, (attempt_ms, last_missing_ms, committed_ms)
 
 
-def blocking_commands_move_to_a_worker_too(node):
+def a_blocking_command_moves_to_a_worker_unless_it_has_waited(node):
     node.start().pipeline(*(("RPUSH", key, *range(20000)) for key in ("first", "second")))
     before = info(node, "dw_long_writes")
     assert node.call("BLMPOP", 0, 1, "first", "LEFT", "COUNT", 19999)[1] == [str(i) for i in range(19999)]
     assert info(node, "dw_long_writes") == before + 1
     with node.connect() as client:
-        client.send("BLMPOP 0 2 none later LEFT COUNT 19999")
+        client.send("BLMPOP 0 2 other later LEFT COUNT 19999")
         await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"])
-        node.call("RENAME", "second", "later")
-        assert len(client.reply()[1]) == 19999 and info(node, "dw_long_writes") == before + 2
+        node.pipeline("SET other string", "RENAME second later")
+        assert len(client.reply()[1]) == 19999 and info(node, "dw_long_writes") == before + 1
 
 
 def a_blocking_command_waits_if_its_worker_finds_nothing(node):
@@ -221,7 +221,7 @@ def a_write_after_a_large_commit_sees_its_elements(node):
     """The log leader tracks only the key of the large commit, which the frozen disk keeps from being applied."""
     hang = pathlib.Path("hang").absolute()
     node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", "DW_HANG": str(hang), "ASAN_OPTIONS": "verify_asan_link_order=0"}
-    node.start("--ack-timeout", "60s").call("SADD", "s", *range(20000))
+    node.start("--ack-timeout", "60s").pipeline(("SADD", "s", *range(4, 20000)), "SADD s 0 1 2 3")  # the leader tracks these four
     with node.connect() as client:
         hang.touch()
         client.send(("SREM", "s", *range(10000)), "SADD s 1", "SISMEMBER s 2", "SREM s 3")
@@ -397,7 +397,7 @@ play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_it
      a_result_in_a_diverged_file_can_be_replayed_and_erased, pipelined_pops_share_a_commit,
      a_pipelined_commit_waits_for_its_long_prepare, a_long_prepare_does_not_wait_for_a_later_one, a_key_that_expires_meanwhile_is_not_renewed,
      tokens_are_recorded_however_long_that_takes, a_part_in_doubt_follows_the_default_mode,
-     an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, blocking_commands_move_to_a_worker_too,
+     an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, a_blocking_command_moves_to_a_worker_unless_it_has_waited,
      a_script_ends_and_revives_no_key_although_keys_expire_all_the_time, a_blocking_command_waits_if_its_worker_finds_nothing,
      a_guarded_write_is_checked_again_after_its_worker, a_write_after_a_large_commit_sees_its_elements, a_slow_disk_is_read_by_workers,
      large_combinations_and_removals_have_the_right_members)

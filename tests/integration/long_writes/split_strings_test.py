@@ -157,6 +157,24 @@ def readers_never_see_a_mixture(node):
             reader.result()
 
 
+def a_string_that_keeps_growing_can_be_read(node):
+    def append():
+        with node.connect() as client:
+            while not done:
+                client.call("APPEND", "k", "b" * 300)
+
+    done = False
+    split(node.start("--durability", "os"), "k", "a" * (16 << 20))
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        for _ in range(3):
+            pool.submit(append)
+        try:
+            assert node.call("GET", "k")[0] == node.pipeline("MULTI", "GET k", "EXEC")[-1][0][0] == "a"
+            assert node.call("STRLEN", "k") < 32 << 20
+        finally:
+            done = True
+
+
 def a_reader_that_resumes_is_told_if_a_value_is_gone(node):
     value = text(2, 2 * MIN_BYTES)
     for key in ("stays", "goes"):
@@ -209,21 +227,22 @@ def an_erasure_removes_the_pieces_also_of_a_renamed_string(node):
 
 
 def a_replay_repeats_appends_and_expiry_times(old, new):
-    markers, base, large = Markers(), text(4, 2 * MIN_BYTES), text(5, 3 << 20)
+    markers, base, large = Markers(), text(4, 2 * MIN_BYTES), text(5, (2 << 20) - 5)  # the piece that reaches the size of a staged commit is not full
 
     def write(node):
-        node.pipeline("APPEND log 1", ("APPEND", "log", "2" * 5000), "EXPIRE log 100000")
+        node.pipeline("APPEND log 1", ("APPEND", "log", "2" * 5000), "EXPIRE log 100000", "APPEND gone tail")
         split(node, "large", large).call("APPEND", "large", "!")
         split(node, "customer", markers["secret"] * 5000).call("APPEND", "customer", markers["secret"])
 
-    split(old.start("--node-id", 1), "log", base).stop()
+    split(split(old.start("--node-id", 1), "log", base), "gone", base).stop()
     file = diverge(old, new, write)
-    new.call("APPEND", "log", "newer")
+    new.pipeline("APPEND log newer", "DEL gone")
     erase(new, "customer")
     await_complete(new)
     assert not markers.find(file.parent)
-    dabbawal("diverged", "replay", file, "--to", new.resp)
-    assert new.call("MGET", "log", "large", "customer") == [base + "newer1" + "2" * 5000, large + "!", None] and new.call("TTL", "log") > 0
+    says(dabbawal("diverged", "replay", file, "--to", new.resp), "only the end of this string")
+    assert new.call("MGET", "log", "large", "customer", "gone") == [base + "newer1" + "2" * 5000, large + "!", None, None]
+    assert new.call("TTL", "log") > 0 and new.redis.info("commandstats")["cmdstat_dw.unlesserased"]["calls"] < 6  # not one for each piece
 
 
 def stored_data_stays_readable(node):
@@ -248,5 +267,5 @@ def stored_data_stays_readable(node):
 
 play(appends_and_expiry_times_log_only_what_they_change, every_reader_sees_an_ordinary_string, readers_never_see_a_mixture,
      a_reader_that_resumes_is_told_if_a_value_is_gone, many_appends_in_one_script_fit_into_a_commit,
-     events_and_transactions_are_those_of_a_string, a_key_that_gets_linked_becomes_a_plain_string,
+     a_string_that_keeps_growing_can_be_read, events_and_transactions_are_those_of_a_string, a_key_that_gets_linked_becomes_a_plain_string,
      an_erasure_removes_the_pieces_also_of_a_renamed_string, a_replay_repeats_appends_and_expiry_times, stored_data_stays_readable)

@@ -4,7 +4,6 @@
 #include <poll.h>
 #include <stdlib.h>
 
-#include "engine/conditional/long_write.h"
 #include "replication/server/resp/blocking/waiter.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/writes/format_upgrade.h"
@@ -58,10 +57,9 @@ int key_block_again(struct key_command *e) {
   return resp_nil_array(e->reply, e->proto);
 }
 
-/* A command on a worker has left its queues, so it must look at all of its keys before it waits again. */
 size_t key_woken_by(const struct key_command *e) {
   const struct waiter *w = e->waiter;
-  if (!w || !w->wait.woken_by || (e->log && write_view_on_worker(e->log))) return 0;
+  if (!w || !w->wait.woken_by) return 0;
   return w->request.first_key + (w->wait.woken_by > w->request.keys ? 0 : w->wait.woken_by - 1);
 }
 

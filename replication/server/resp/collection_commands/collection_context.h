@@ -22,9 +22,10 @@ int key_replace(struct key_command *, struct slice key, uint8_t type, struct col
 /* Like collection_save and collection_rename. The key to write must be in the current database. */
 int key_save(struct key_command *, struct collection *, enum collection_operation);
 int key_rename_collection(struct key_command *, struct collection *, struct slice key, enum collection_operation);
-int key_before_write(struct key_command *,
-                     struct slice key); /* they call this, which fails unless it is in log order */
-int key_set_collection_expiry(struct key_command *, struct slice key, uint64_t deadline_ms); /* of the key read last */
+/* Prepares a direct write to the batch, as those two do. Fails unless the job runs in log order. */
+int key_before_write(struct key_command *, struct slice key);
+/* For the collection or split string that was read last. */
+int key_set_collection_expiry(struct key_command *, struct slice key, uint64_t deadline_ms);
 
 /* Opens argument 1 as a collection of the type, calls `run` unless that fails, and closes it. */
 typedef int (*collection_command_fn)(struct key_command *, const struct cmd *, struct collection *);

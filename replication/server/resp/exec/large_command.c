@@ -241,9 +241,9 @@ bool large_command_needed(const struct conn *c, const struct cmd *cmd) {
 
 static enum handled ends(struct conn *c) {
   struct large_command *k = c->current.large_command;
-  if (k->rc == DW_OK && k->bytes_needed > k->room) { /* run again with enough reply memory */
+  if (k->rc == DW_OK && k->bytes_needed > k->room) { /* run again, with room for values that keep growing */
     c->current.large_command = NULL;
-    return begin(c, k, k->bytes_needed + 4096 + 64 * k->job->begin[k->job->count]);
+    return begin(c, k, k->bytes_needed + k->bytes_needed / 8 + 4096 + 64 * k->job->begin[k->job->count]);
   }
   if (k->rc && !k->writes && read_later(c, k->rc)) {
     large_command_free(c);

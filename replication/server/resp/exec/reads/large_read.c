@@ -119,8 +119,8 @@ enum handled large_read_run(struct conn *c, const struct reading *r) {
   struct large_read *k = c->current.large_read;
   if (!k) return begin(c, r, expected(c, r));
   if (k->rc == DW_OK && k->r.bytes_needed > k->r.room) {
-    /* Without a margin, a read of a collection that keeps growing would never fit. */
-    const size_t bytes_needed = k->r.bytes_needed + (r->run ? k->r.bytes_needed / 8 : 0);
+    /* Without a margin, a read of a collection or string that keeps growing would never fit. */
+    const size_t bytes_needed = k->r.bytes_needed + k->r.bytes_needed / 8;
     large_read_discard(c);
     return begin(c, r, bytes_needed);
   }
