@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
 #include "engine/commit/submit/probe_write.h"
 #include "engine/commit/submit/write_user.h"
@@ -242,36 +243,44 @@ static int describe_permission_change(const struct commit_changes *x, dw_change 
   return DW_OK;
 }
 
-/* Returns DW_NOT_FOUND, and sets *gone, if a later commit has deleted or replaced the string. */
-static int find_split_value(struct commit_changes *x, struct slice *value, dw_position *gone) {
-  struct commit_source *s = x->source;
-  dw_snapshot *snapshot;
-  int rc = split_values_extend(&x->split_values, &x->change, value);
-  if (rc != DW_NOT_FOUND || (rc = log_position_snapshot(s->engine, &s->at, &s->dropped, &snapshot, gone))) return rc;
-  rc = split_values_load(&x->split_values, snapshot, value);
-  dw_snapshot_destroy(snapshot);
-  return rc;
+/* A later commit has deleted or replaced the split string, so the reader gets what the key has in the snapshot. */
+static int describe_later_value(struct commit_changes *x, const dw_position *taken, dw_change *out) {
+  const struct change *c = &x->change;
+  struct value_head head = {0};
+  enum erasure_verdict verdict;
+  int rc = erasure_filter_snapshot_key(x->filter->erasures, c->ns, c->key, taken->lsn, true, &verdict);
+  if (rc || verdict != DATA_KEPT || x->verdict != DATA_KEPT) return rc ? rc : DW_NOT_FOUND;
+  rc = keyspace_get(&(struct keyspace){.snapshot = x->snapshot}, c->ns, c->key, &head, &x->fields);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  const bool is_string = rc == DW_OK && head.type == VALUE_BYTES;
+  position_extend(&x->source->at, taken);
+  describe_key(x, is_string ? DW_CHANGE_STRING : DW_CHANGE_DELETE, c->ns, c->key, is_string ? "set" : "del", out);
+  out->flags |= DW_CHANGE_AHEAD;
+  out->exact_at = taken->lsn;
+  if (is_string) out->deadline_ms = head.deadline_ms, out->value = bytes_of(buf_slice(&x->fields));
+  return DW_OK;
 }
 
-static int describe_string(struct commit_changes *x, dw_change *out) {
-  const struct change *c = &x->change;
-  struct slice value = c->value;
-  dw_position gone = {0};
-  int rc = judge_key(x, c->key, &x->verdict);
-  if (rc || x->verdict == DATA_ERASED) return rc ? rc : DW_NOT_FOUND;
-  if (c->kind == CHANGE_SPLIT_STRING) rc = find_split_value(x, &value, &gone);
-  if (rc == DW_NOT_FOUND && gone.lsn && x->verdict == DATA_KEPT) {
-    position_extend(&x->source->at, &gone);
-    describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, "set", out);
-    out->flags |= DW_CHANGE_AHEAD;
-    out->exact_at = gone.lsn;
-    return DW_OK;
-  }
-  if (rc || (rc = check_erased(x, NULL, &value))) return rc;
-  describe_key(x, DW_CHANGE_STRING, c->ns, c->key, "set", out);
-  out->deadline_ms = c->head.deadline_ms;
+static int describe_value(struct commit_changes *x, struct slice value, dw_change *out) {
+  const int rc = check_erased(x, NULL, &value);
+  if (rc) return rc;
+  describe_key(x, DW_CHANGE_STRING, x->change.ns, x->change.key, "set", out);
+  out->deadline_ms = x->change.head.deadline_ms;
   out->value = bytes_of(value);
   return DW_OK;
+}
+
+static int describe_split_string(struct commit_changes *x, dw_change *out) {
+  struct commit_source *s = x->source;
+  struct slice value;
+  dw_position taken;
+  int rc = split_values_extend(&x->split_values, &x->change, &value);
+  if (rc != DW_NOT_FOUND) return rc ? rc : describe_value(x, value, out);
+  if ((rc = log_position_snapshot(s->engine, &s->at, &s->dropped, &x->snapshot, &taken))) return rc;
+  rc = split_values_load(&x->split_values, x->snapshot, &value);
+  rc = rc == DW_NOT_FOUND ? describe_later_value(x, &taken, out) : rc ? rc : describe_value(x, value, out);
+  close_store(x);
+  return rc;
 }
 
 static int begin_change(struct commit_changes *x, dw_change *out) {
@@ -289,7 +298,8 @@ static int begin_change(struct commit_changes *x, dw_change *out) {
     describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, reasons[delete_reason_of(&x->source->commit, c->index)], out);
     return DW_OK;
   }
-  return describe_string(x, out);
+  if ((rc = judge_key(x, c->key, &x->verdict))) return rc;
+  return c->kind == CHANGE_STRING ? describe_value(x, c->value, out) : describe_split_string(x, out);
 }
 
 static int next_change(struct commit_changes *x, dw_change *out) {

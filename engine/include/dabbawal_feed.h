@@ -72,8 +72,8 @@ enum {
   DW_CHANGE_UNCHANGED = 4,
   /* A collection: it was renamed or renewed, and the log does not have its elements. Those that follow were read at the
    * later LSN `exact_at`; there are none if the collection was gone by then. The key is exact again once the feed gets
-   * there. A delete: it stands for a value of a long string that was deleted or replaced by `exact_at`, and that the
-   * node no longer has. */
+   * there. A string or a delete: the commit changed a long string that the node no longer has, so this is the state
+   * of the key at `exact_at`. */
   DW_CHANGE_AHEAD = 8,
   /* The change is part of a snapshot. */
   DW_CHANGE_IN_SNAPSHOT = 16

@@ -217,6 +217,7 @@ static void add_change(struct line *l, const dw_change *c) {
   }
   if (c->type == DW_TYPE_LIST) add_literal(l, "list_position", record_signed(c->list_position).text);
   if (c->flags & DW_CHANGE_UNCHANGED) add_literal(l, "unchanged", "true");
+  if (c->flags & DW_CHANGE_AHEAD && c->kind == DW_CHANGE_STRING) add_number(l, "exact_at", c->exact_at);
 }
 
 int change_json(struct buf *out, const dw_change *c) {

@@ -120,7 +120,10 @@ void replay_report_collection(struct replay_report *r, struct group_op *op, cons
   r->written += op->write && r->options->dry_run;
   printf("%s ", name);
   replay_print_key(r, op);
-  printf(" with %llu elements to write and %llu to remove: ", (ull)written, (ull)removed);
+  if (l->type == VALUE_SPLIT)
+    printf("%s: ", written && !l->replaces ? " with bytes to append" : "");
+  else
+    printf(" with %llu elements to write and %llu to remove: ", (ull)written, (ull)removed);
   if (skipped)
     printf("skipped, %s\n", skipped);
   else if (!changes)

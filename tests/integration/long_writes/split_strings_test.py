@@ -177,13 +177,14 @@ def a_string_that_keeps_growing_can_be_read(node):
 
 def a_reader_that_resumes_is_told_if_a_value_is_gone(node):
     value = text(2, 2 * MIN_BYTES)
-    for key in ("stays", "goes"):
+    for key in ("stays", "replaced", "deleted"):
         split(node if node.is_running() else node.start(), key, value)
     position = [change["position"] for change in feed(node) if "position" in change][-1]
-    node.pipeline("APPEND stays 1", "APPEND goes 1", "APPEND stays 2", "SET goes short")
-    await_cleanup(node, 1)
+    node.pipeline("APPEND stays 1", "APPEND replaced 1", "APPEND deleted 1", "APPEND stays 2", "SET replaced short", "DEL deleted")
+    await_cleanup(node, 2)
     changes = [(change["key"], change.get("value"), "exact_at" in change) for change in feed(node, position) if "key" in change]
-    assert changes == [("stays", value + "1", False), ("goes", None, True), ("stays", value + "12", False), ("goes", "short", False)]
+    assert changes == [("stays", value + "1", False), ("replaced", "short", True), ("deleted", None, True),
+                       ("stays", value + "12", False), ("replaced", "short", False), ("deleted", None, False)]
 
 
 def many_appends_in_one_script_fit_into_a_commit(node):
