@@ -5,6 +5,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/base/minmax.h"
 
 #define PIECE_KEY_BYTES 5u
@@ -95,13 +96,22 @@ int split_string_append(struct collection *c, struct slice bytes) {
     struct slice parts[] = {{0}, {bytes.data, added}};
     if (used) rc = records_get(c, key, &parts[0]);
     if (rc == DW_NOT_FOUND || (rc == DW_OK && parts[0].n != used)) return collection_damaged(c);
-    const bool may_stage = c->may_stage, is_full = used + added == PIECE_BYTES;
-    c->may_stage &= is_full; /* readers of the log expect each staged piece only once */
     if (rc == DW_OK) rc = records_put(c, key, parts, 2);
-    if (!is_full) c->may_stage = may_stage;
     c->count += !used;
     c->bytes += added;
     bytes = (struct slice){bytes.data + added, bytes.n - added};
   }
+  return rc;
+}
+
+int split_string_put(const struct keyspace *k, uint8_t ns, struct slice key, struct slice value, uint64_t deadline_ms) {
+  struct collection c;
+  collection_init(&c, k, ns, key, VALUE_SPLIT);
+  c.may_stage = true;
+  c.deadline_ms = deadline_ms;
+  int rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_SPLIT_STRINGS);
+  if (rc == DW_OK) rc = split_string_append(&c, value);
+  if (rc == DW_OK) rc = collection_save(&c, DID_SPLIT);
+  collection_close(&c);
   return rc;
 }

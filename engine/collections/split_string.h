@@ -49,7 +49,10 @@ int split_string_damaged(void); /* returns DW_CORRUPT; for a piece that is missi
 
 /* ---- writing --------------------------------------------------------------------------------------- */
 
-/* For a handle of the type VALUE_SPLIT, which may be empty. Requires the feature BLOCK_FEATURE_SPLIT_STRINGS. */
+/* Replaces whatever the key holds with the value, which must not be empty. Returns DW_UNSUPPORTED until all nodes
+ * support split strings. */
+int split_string_put(const struct keyspace *, uint8_t ns, struct slice key, struct slice value, uint64_t deadline_ms);
+/* For an open handle of the type VALUE_SPLIT. */
 int split_string_append(struct collection *, struct slice bytes);
 
 /* For readers of the log. Gets the offset of the piece that has this record key. Returns false for other records. */

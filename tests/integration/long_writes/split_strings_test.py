@@ -194,6 +194,15 @@ def many_appends_in_one_script_fit_into_a_commit(node):
     assert "put \"k\"" in dabbawal("wal", "dump", node.dir).split("append")[-1]
 
 
+def a_transaction_splits_a_string_unless_it_also_changes_older_bytes(node):
+    node.start().pipeline("DW.UPGRADE FINISH", ("SET", "k", "a" * MIN_BYTES))
+    node.pipeline("MULTI", "APPEND k b", "SETRANGE k 0 c", "EXPIRE k 1000", "EXEC")
+    assert "split-strings" not in node.status()["features"]
+    node.pipeline("MULTI", "APPEND k d", "EXPIRE k 2000", "APPEND k e", "EXEC")
+    says(node.status()["features"], "split-strings")
+    assert node.call("GET", "k") == "c" + "a" * (MIN_BYTES - 1) + "bde" and node.call("TTL", "k") > 1000
+
+
 def events_and_transactions_are_those_of_a_string(node):
     node.start("--notify-keyspace-events", "KEA").set("k", "a" * MIN_BYTES)
     with node.connect() as subscriber, node.connect() as watcher:
@@ -269,4 +278,5 @@ def stored_data_stays_readable(node):
 play(appends_and_expiry_times_log_only_what_they_change, every_reader_sees_an_ordinary_string, readers_never_see_a_mixture,
      a_reader_that_resumes_is_told_if_a_value_is_gone, many_appends_in_one_script_fit_into_a_commit,
      a_string_that_keeps_growing_can_be_read, events_and_transactions_are_those_of_a_string, a_key_that_gets_linked_becomes_a_plain_string,
-     an_erasure_removes_the_pieces_also_of_a_renamed_string, a_replay_repeats_appends_and_expiry_times, stored_data_stays_readable)
+     an_erasure_removes_the_pieces_also_of_a_renamed_string, a_replay_repeats_appends_and_expiry_times, stored_data_stays_readable,
+     a_transaction_splits_a_string_unless_it_also_changes_older_bytes)

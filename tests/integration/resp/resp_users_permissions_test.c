@@ -346,7 +346,7 @@ START_TEST(test_every_command_can_be_denied_and_older_releases_refuse_it_too) {
   const int app = user("app", "~* &*");
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct cmd_spec *s = resp_command(i);
-    if (!s->subs && !(s->rights & ANYBODY)) check_denial(app, s, NULL);
+    if (!s->subs && !(s->rights & (ANYBODY | NEVER_DENIED))) check_denial(app, s, NULL);
     for (size_t k = 0; s->subs && k < s->subs->count; k++) check_denial(app, s, &s->subs->at[k]);
   }
   ANSWERS(fd, OK, "ACL SETUSER app +@all -@dangerous");

@@ -26,7 +26,7 @@ static int check_script(const void *script) {
   return vm_check_interrupt(script);
 }
 
-void key_init(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
+static void init(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
   collection_init(c,
                   &(struct keyspace){.log = e->log,
                                      .out = e->out,
@@ -38,7 +38,7 @@ void key_init(struct key_command *e, struct slice key, uint8_t type, struct coll
 
 int key_open(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
   struct slice value;
-  key_init(e, key, type, c);
+  init(e, key, type, c);
   int rc = e->shared ? key_close_shared(e, true) : DW_OK;
   if (rc == DW_OK) rc = key_get_stored(e, key, &value);
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
@@ -47,14 +47,14 @@ int key_open(struct key_command *e, struct slice key, uint8_t type, struct colle
 }
 
 int key_replace(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
-  key_init(e, key, type, c);
+  init(e, key, type, c);
   const int rc = key_exists(e, key.data, key.n);
   c->exists = rc == DW_OK;
   c->may_stage = type != VALUE_BYTES;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-int key_before_write(struct key_command *e, struct slice key) {
+static int before_write(struct key_command *e, struct slice key) {
   if (e->log) return key_settle(e, key.data, key.n);
   e->needs_log_order = true;
   return dw_fail(DW_INVALID, "a collection cannot be changed by a read-only command");
@@ -65,13 +65,13 @@ int key_save(struct key_command *e, struct collection *c, enum collection_operat
     e->shared->unsaved = operation;
     return DW_OK;
   }
-  const int rc = key_before_write(e, c->key);
+  const int rc = before_write(e, c->key);
   return rc ? rc : collection_save(c, operation);
 }
 
 int key_rename_collection(struct key_command *e, struct collection *c, struct slice key,
                           enum collection_operation operation) {
-  const int rc = key_before_write(e, key);
+  const int rc = before_write(e, key);
   return rc ? rc : collection_rename(c, database_ns(e->db), key, operation);
 }
 

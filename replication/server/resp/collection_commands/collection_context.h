@@ -12,8 +12,6 @@ static inline struct slice cmd_arg(const struct cmd *cmd, size_t i) {
   return (struct slice){cmd->argv[i], cmd->argl[i]};
 }
 
-/* Like collection_init, in the current database. */
-void key_init(struct key_command *, struct slice key, uint8_t type, struct collection *);
 /* Like collection_open, in the current database and including the job's own writes. */
 int key_open(struct key_command *, struct slice key, uint8_t type, struct collection *);
 /* Starts an empty collection without a TTL that replaces the key's value, whatever its type, when it is saved. Close it
@@ -22,8 +20,6 @@ int key_replace(struct key_command *, struct slice key, uint8_t type, struct col
 /* Like collection_save and collection_rename. The key to write must be in the current database. */
 int key_save(struct key_command *, struct collection *, enum collection_operation);
 int key_rename_collection(struct key_command *, struct collection *, struct slice key, enum collection_operation);
-/* Prepares a direct write to the batch, as those two do. Fails unless the job runs in log order. */
-int key_before_write(struct key_command *, struct slice key);
 /* For the collection or split string that was read last. */
 int key_set_collection_expiry(struct key_command *, struct slice key, uint64_t deadline_ms);
 

@@ -17,26 +17,13 @@ static bool may_use_pieces(const struct key_command *e, struct slice key, size_t
   return e->out->body.len < length + MAX_LOGGED_BYTES && !(e->log && write_view_has_trigger(e->log, key.data, key.n));
 }
 
-/* For the plain string that was read last. */
+/* For the plain string that was read last. One that the job has written in another way stays plain. */
 static bool should_split(const struct key_command *e, struct slice key, size_t length) {
-  return length >= SPLIT_STRING_MIN_BYTES && !e->first_reserved && e->out->tag &&
-         !key_is_buffered(e, key.data, key.n) &&
-         features_check(e->job->server->e, BLOCK_FEATURE_SPLIT_STRINGS) == DW_OK && may_use_pieces(e, key, length);
-}
-
-static int split(struct key_command *e, struct slice key, struct slice value, struct slice added,
-                 uint64_t deadline_ms) {
-  struct collection c;
-  key_init(e, key, VALUE_SPLIT, &c);
-  c.may_stage = true;
-  c.deadline_ms = deadline_ms;
-  int rc = key_before_write(e, key);
-  if (rc == DW_OK) rc = write_view_require_feature(e->log, e->out, BLOCK_FEATURE_SPLIT_STRINGS);
-  if (rc == DW_OK) rc = split_string_append(&c, value);
-  if (rc == DW_OK) rc = split_string_append(&c, added);
-  if (rc == DW_OK) rc = key_save(e, &c, DID_SPLIT);
-  collection_close(&c);
-  return rc;
+  if (length < SPLIT_STRING_MIN_BYTES) return false;
+  const struct overlay_entry *own = key_buffered_value(e, key.data, key.n);
+  if (own) return own->splits;
+  return !e->first_reserved && e->out->tag && features_check(e->job->server->e, BLOCK_FEATURE_SPLIT_STRINGS) == DW_OK &&
+         may_use_pieces(e, key, length);
 }
 
 /* Reads the pieces of a string that must become a plain value again, and then sets e->type to VALUE_BYTES. */
@@ -65,15 +52,18 @@ int string_append(struct key_command *e, const struct cmd *cmd) {
   if (e->type != VALUE_BYTES) return value_wrong_type(e->type);
   const size_t length = old.n + added.n;
   if (length > DW_MAX_VALUE_BYTES) return resp_error(e->reply, STRING_TOO_LONG);
-  rc = should_split(e, key, old.n) ? split(e, key, old, added, e->deadline_ms)
-                                   : key_put_part(e, key.data, key.n, old.n, old.n, added.data, added.n);
+  e->splits = should_split(e, key, old.n);
+  rc = key_put_part(e, key.data, key.n, old.n, old.n, added.data, added.n);
+  e->splits = false;
   return rc ? rc : resp_int(e->reply, (long long)length);
 }
 
 int string_set_expiry(struct key_command *e, struct slice key, struct slice stored, uint64_t deadline_ms) {
-  const int rc = join_if_needed(e, key, &stored);
+  int rc = join_if_needed(e, key, &stored);
   if (rc) return rc;
   if (e->type == VALUE_SPLIT) return key_set_collection_expiry(e, key, deadline_ms);
-  return should_split(e, key, stored.n) ? split(e, key, stored, (struct slice){0}, deadline_ms)
-                                        : key_put_modified(e, key.data, key.n, stored.data, stored.n, deadline_ms);
+  e->splits = should_split(e, key, stored.n);
+  rc = key_put_modified(e, key.data, key.n, stored.data, stored.n, deadline_ms);
+  e->splits = false;
+  return rc;
 }

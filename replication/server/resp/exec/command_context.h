@@ -29,6 +29,7 @@ struct key_command {
   uint64_t deadline_ms;  /* the expiry time of the key that was read last; 0: it has none, or does not exist */
   dw_lsn first_reserved; /* of the same key; see struct value_head */
   uint8_t type;          /* of the same key: VALUE_BYTES, VALUE_HASH and so on */
+  bool splits;           /* set around a put, to store the value in pieces unless the job changes it otherwise */
 
   /* The rest belongs to the executor (key_command.h). */
   struct job *job;        /* the job that the command is part of; set by job_run */
@@ -85,7 +86,8 @@ int key_delete(struct key_command *, const uint8_t *key, size_t klen);
 /* Adds the value that the job has put for the key, if any, to its batch, so that a write that goes straight to the
  * batch comes after it. */
 int key_settle(struct key_command *, const uint8_t *key, size_t klen);
-bool key_is_buffered(const struct key_command *, const uint8_t *key, size_t klen); /* true if it has such a value */
+/* Returns that value, or NULL. */
+const struct overlay_entry *key_buffered_value(const struct key_command *, const uint8_t *key, size_t klen);
 int key_flush_database(struct key_command *, unsigned db); /* deletes all keys of that database */
 uint64_t
 key_command_now_ms(const struct key_command *); /* the time that decides expiry; it does not advance during a job */

@@ -83,8 +83,7 @@ static int look_at_point(struct key_command *e, const uint8_t *key, size_t klen,
   return rc;
 }
 
-/* Returns the value that this job has put and not yet added to its batch, or NULL. */
-static const struct overlay_entry *buffered_value(const struct key_command *e, const uint8_t *key, size_t klen) {
+const struct overlay_entry *key_buffered_value(const struct key_command *e, const uint8_t *key, size_t klen) {
   const struct overlay_entry *own = e->over.index.count ? overlay_find(&e->over, e->db, key, klen) : NULL;
   return own && own->val ? own : NULL;
 }
@@ -92,7 +91,8 @@ static const struct overlay_entry *buffered_value(const struct key_command *e, c
 static int look(struct looking *l, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
   struct key_command *e = l->e;
   /* In log order, the view shows the job's deletes. */
-  const struct overlay_entry *own = e->log ? buffered_value(e, key, klen) : overlay_find(&e->over, e->db, key, klen);
+  const struct overlay_entry *own =
+      e->log ? key_buffered_value(e, key, klen) : overlay_find(&e->over, e->db, key, klen);
   e->deadline_ms = own ? own->deadline_ms : 0;
   e->first_reserved = own ? own->first_reserved : 0;
   e->type = VALUE_BYTES;
@@ -155,7 +155,15 @@ static bool buffers_puts(const struct key_command *e) {
   return !e->log || e->script || e->job->count > 1;
 }
 
+static int add_in_pieces(struct key_command *e, const struct overlay_entry *v) {
+  e->needs_log_order = !e->log;
+  if (!e->log) return dw_fail(DW_INVALID, "a string can be split only in log order");
+  return split_string_put(&(struct keyspace){.log = e->log, .out = e->out}, database_ns(v->db),
+                          (struct slice){v->key, v->klen}, (struct slice){v->val, v->vlen}, v->deadline_ms);
+}
+
 static int add_to_batch(struct key_command *e, const struct overlay_entry *v) {
+  if (v->splits) return add_in_pieces(e, v);
   const struct value_head head = {.deadline_ms = v->deadline_ms, .first_reserved = v->first_reserved};
   const uint8_t ns = database_ns(v->db);
   int rc = DW_OK;
@@ -198,6 +206,7 @@ static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
   int rc = batch_check_key(v->key, v->klen);
   if (rc) return rc;
   v->db = e->db;
+  v->splits = e->splits;
   if (!v->val) v->val = (const uint8_t *)"";
   /* Each write to a linked key is logged, so that an increment stays one if another command follows it. */
   if (!buffers_puts(e) || (e->log && write_view_has_trigger(e->log, v->key, v->klen))) return add_to_batch(e, v);
@@ -230,7 +239,7 @@ int key_check_increment(struct key_command *e, const uint8_t *key, size_t klen, 
 
 int key_put_incremented(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                         int64_t by) {
-  const struct overlay_entry *own = buffered_value(e, key, klen);
+  const struct overlay_entry *own = key_buffered_value(e, key, klen);
   struct overlay_entry v = {.key = key, val, klen, vlen, e->deadline_ms, e->first_reserved, .delta = by};
   v.is_increment = !own || (own->is_increment && !__builtin_add_overflow(own->delta, by, &v.delta));
   const int rc = e->log ? DW_OK : key_check_increment(e, key, klen, false);
@@ -239,11 +248,12 @@ int key_put_incremented(struct key_command *e, const uint8_t *key, size_t klen, 
 
 int key_put_part(struct key_command *e, const uint8_t *key, size_t klen, size_t old_n, size_t from,
                  const uint8_t *bytes, size_t n) {
-  const struct overlay_entry *own = buffered_value(e, key, klen);
+  const struct overlay_entry *own = key_buffered_value(e, key, klen);
   const size_t len = from + n > old_n ? from + n : old_n;
   uint8_t *val;
   if (own) {
     if (!(val = overlay_extend(&e->over, own, len))) return DW_NO_MEMORY;
+    overlay_entries(&e->over)[own - overlay_entries(&e->over)].splits = e->splits;
   } else {
     e->value.len = old_n;
     const int rc = buf_reserve(&e->value, len - old_n + 1);
@@ -258,7 +268,7 @@ int key_put_part(struct key_command *e, const uint8_t *key, size_t klen, size_t 
 /* A buffered value is logged before the delete. Otherwise a client that watches the key while it is missing would not
  * notice that it was created. */
 int key_delete(struct key_command *e, const uint8_t *key, size_t klen) {
-  const struct overlay_entry *own = buffered_value(e, key, klen);
+  const struct overlay_entry *own = key_buffered_value(e, key, klen);
   int rc = own ? add_to_batch(e, own) : DW_OK;
   if (rc == DW_OK) rc = batch_delete_in(e->out, database_ns(e->db), key, klen);
   if (rc || (e->log && !own)) return rc;
@@ -266,14 +276,10 @@ int key_delete(struct key_command *e, const uint8_t *key, size_t klen) {
 }
 
 int key_settle(struct key_command *e, const uint8_t *key, size_t klen) {
-  const struct overlay_entry *own = buffered_value(e, key, klen);
+  const struct overlay_entry *own = key_buffered_value(e, key, klen);
   const int rc = own ? add_to_batch(e, own) : DW_OK;
   if (rc || !own) return rc;
   return overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db}, true);
-}
-
-bool key_is_buffered(const struct key_command *e, const uint8_t *key, size_t klen) {
-  return buffered_value(e, key, klen) != NULL;
 }
 
 int key_flush_database(struct key_command *e, unsigned db) {
