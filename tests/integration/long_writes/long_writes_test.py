@@ -13,7 +13,7 @@ from markers import Markers, await_complete, erase, pull, start_named
 from nodes import Refused, Router, dabbawal, peers
 from processes import await_
 from replays import diverge
-from scenes import BUILD, play, says
+from scenes import BUILD, play, says, skip
 
 SPIN = "for i = 1, 2000000 do end "  # enough to leave the log leader
 FOREVER = " while true do end"
@@ -217,10 +217,22 @@ def a_guarded_write_is_checked_again_after_its_worker(node):
         says(error_of(client), "ERASED")
 
 
+def with_faulty_disk(node):
+    """Returns the files that switch on hanging syncs, slow reads and hanging reads, or None."""
+    library = pathlib.Path(BUILD, "tests/libdwhang.so")
+    if not library.exists():
+        skip("a build with a sanitizer has no library that makes the disk hang")
+        return None
+    switches = {name: pathlib.Path(name).absolute() for name in ("DW_HANG", "DW_SLOW_READS", "DW_HANG_READS")}
+    node.env = {"LD_PRELOAD": str(library), **{name: str(path) for name, path in switches.items()}}
+    return list(switches.values())
+
+
 def a_write_after_a_large_commit_sees_its_elements(node):
     """The log leader tracks only the key of the large commit, which the frozen disk keeps from being applied."""
-    hang = pathlib.Path("hang").absolute()
-    node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", "DW_HANG": str(hang), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    if not (switches := with_faulty_disk(node)):
+        return
+    hang = switches[0]
     node.start("--ack-timeout", "60s").pipeline(("SADD", "s", *range(4, 20000)), "SADD s 0 1 2 3")  # the leader tracks these four
     with node.connect() as client:
         hang.touch()
@@ -231,9 +243,9 @@ def a_write_after_a_large_commit_sees_its_elements(node):
 
 
 def a_slow_disk_is_read_by_workers(node):
-    slow, hang = (pathlib.Path(name).absolute() for name in ("slow", "hang"))
-    node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", "DW_SLOW_READS": str(slow), "DW_HANG_READS": str(hang),
-                "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    if not (switches := with_faulty_disk(node)):
+        return
+    _, slow, hang = switches
     fill(node.start("--ack-timeout", "60s")).restart()
     slow.touch()
     node.pipeline("INCR other", *(("HGET", "large", f"field {i}") for i in range(100, 500, 10)))

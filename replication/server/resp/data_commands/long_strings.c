@@ -2,11 +2,9 @@
 #include "replication/server/resp/data_commands/long_strings.h"
 
 #include "engine/collections/split_string.h"
+#include "engine/commit/batch.h"
 #include "engine/conditional/write_trigger.h"
-#include "engine/format/features.h"
 #include "replication/server/resp/collection_commands/collection_context.h"
-#include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 /* Each append in a script or transaction logs a piece. After this many bytes, one plain value at its end is cheaper. */
@@ -22,8 +20,7 @@ static bool should_split(const struct key_command *e, struct slice key, size_t l
   if (length < SPLIT_STRING_MIN_BYTES) return false;
   const struct overlay_entry *own = key_buffered_value(e, key.data, key.n);
   if (own) return own->splits;
-  return !e->first_reserved && e->out->tag && features_check(e->job->server->e, BLOCK_FEATURE_SPLIT_STRINGS) == DW_OK &&
-         may_use_pieces(e, key, length);
+  return !e->first_reserved && key_may_use_feature(e, BLOCK_FEATURE_SPLIT_STRINGS) && may_use_pieces(e, key, length);
 }
 
 /* Reads the pieces of a string that must become a plain value again, and then sets e->type to VALUE_BYTES. */

@@ -88,7 +88,8 @@ int key_delete(struct key_command *, const uint8_t *key, size_t klen);
 int key_settle(struct key_command *, const uint8_t *key, size_t klen);
 /* Returns that value, or NULL. */
 const struct overlay_entry *key_buffered_value(const struct key_command *, const uint8_t *key, size_t klen);
-int key_flush_database(struct key_command *, unsigned db); /* deletes all keys of that database */
+bool key_may_use_feature(const struct key_command *, uint32_t feature); /* for a write: all nodes support it */
+int key_flush_database(struct key_command *, unsigned db);              /* deletes all keys of that database */
 uint64_t
 key_command_now_ms(const struct key_command *); /* the time that decides expiry; it does not advance during a job */
 

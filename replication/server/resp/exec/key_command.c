@@ -282,6 +282,10 @@ int key_settle(struct key_command *e, const uint8_t *key, size_t klen) {
   return overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db}, true);
 }
 
+bool key_may_use_feature(const struct key_command *e, uint32_t feature) {
+  return e->out->tag && features_check(e->job->server->e, feature) == DW_OK;
+}
+
 int key_flush_database(struct key_command *e, unsigned db) {
   overlay_flush(&e->over, db);
   return batch_delete_range(e->out, database_ns(db), NULL);
