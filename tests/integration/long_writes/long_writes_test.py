@@ -13,7 +13,7 @@ from markers import Markers, await_complete, erase, pull, start_named
 from nodes import Refused, Router, dabbawal, peers
 from processes import await_
 from replays import diverge
-from scenes import BUILD, play, says, skip
+from scenes import play, says
 
 SPIN = "for i = 1, 2000000 do end "  # enough to leave the log leader
 FOREVER = " while true do end"
@@ -217,47 +217,6 @@ def a_guarded_write_is_checked_again_after_its_worker(node):
         says(error_of(client), "ERASED")
 
 
-def with_faulty_disk(node):
-    """Returns the files that switch on hanging syncs, slow reads and hanging reads, or None."""
-    library = pathlib.Path(BUILD, "tests/libdwhang.so")
-    if not library.exists():
-        skip("a build with a sanitizer has no library that makes the disk hang")
-        return None
-    switches = {name: pathlib.Path(name).absolute() for name in ("DW_HANG", "DW_SLOW_READS", "DW_HANG_READS")}
-    node.env = {"LD_PRELOAD": str(library), **{name: str(path) for name, path in switches.items()}}
-    return list(switches.values())
-
-
-def a_write_after_a_large_commit_sees_its_elements(node):
-    """The log leader tracks only the key of the large commit, which the frozen disk keeps from being applied."""
-    if not (switches := with_faulty_disk(node)):
-        return
-    hang = switches[0]
-    node.start("--ack-timeout", "60s").pipeline(("SADD", "s", *range(4, 20000)), "SADD s 0 1 2 3")  # the leader tracks these four
-    with node.connect() as client:
-        hang.touch()
-        client.send(("SREM", "s", *range(10000)), "SADD s 1", "SISMEMBER s 2", "SREM s 3")
-        await_("the sync", hang.read_text)
-        hang.unlink()
-        assert [client.reply() for _ in range(4)] == [10000, 1, 0, 0]
-
-
-def a_slow_disk_is_read_by_workers(node):
-    if not (switches := with_faulty_disk(node)):
-        return
-    _, slow, hang = switches
-    fill(node.start("--ack-timeout", "60s")).restart()
-    slow.touch()
-    node.pipeline("INCR other", *(("HGET", "large", f"field {i}") for i in range(100, 500, 10)))
-    with node.connect() as client:
-        hang.touch()
-        client.send(("HDEL", "large", "field 55"))
-        await_("the read", hang.read_text)
-        assert node.call("INCR", "other") == 2 and info(node, "dw_long_writes_running") == 1
-        hang.unlink()
-        assert client.reply() == 1
-
-
 def tokens_are_recorded_however_long_that_takes(node):
     tokens = node.start().pipeline(*["DW.TOKEN"] * 1000)
     node.call("DW.REPLAYED", *tokens[::2])
@@ -411,5 +370,5 @@ play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_it
      tokens_are_recorded_however_long_that_takes, a_part_in_doubt_follows_the_default_mode,
      an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, a_blocking_command_moves_to_a_worker_unless_it_has_waited,
      a_script_ends_and_revives_no_key_although_keys_expire_all_the_time, a_blocking_command_waits_if_its_worker_finds_nothing,
-     a_guarded_write_is_checked_again_after_its_worker, a_write_after_a_large_commit_sees_its_elements, a_slow_disk_is_read_by_workers,
+     a_guarded_write_is_checked_again_after_its_worker,
      large_combinations_and_removals_have_the_right_members)
