@@ -156,7 +156,7 @@ int stream_edge_id(struct collection *c, bool last, struct stream_id *id) {
   return rc;
 }
 
-/* Leaves its key in the tree. */
+/* The caller removes the entry's key from the tree. */
 static int delete_entry(struct collection *c, struct stream_id id) {
   struct stream_entry entry;
   struct stream_key key;

@@ -50,7 +50,7 @@ struct store_reads {
    * They may also fail although the data is cached. */
   bool memory_only;
   const struct prefetch_set *prefetched; /* may be NULL */
-  bool avoids_slow_disk; /* `look` acts as with memory_only while reads of files have lately been slow */
+  bool avoids_slow_disk; /* `look` reads only from memory while the average time of a file read is high */
 };
 extern _Thread_local struct store_reads store_reads;
 
