@@ -3,6 +3,7 @@
  * Input: the commit count that the header would say, 1 byte; the payload. */
 #include "engine/collections/changes.h"
 #include "engine/commit/batch.h"
+#include "engine/erasure/interface/filter.h"
 #include "engine/store/store.h"
 #include "fuzz/support/fuzz.h"
 
@@ -97,6 +98,29 @@ static void walk_anything(const uint8_t *data, size_t size) {
   }
 }
 
+static int erases_odd_keys(void *arg, struct slice key, bool *erased) {
+  (void)arg;
+  *erased = key.data[0] & 1;
+  return DW_OK;
+}
+
+static int check_even(void *arg, struct slice key) {
+  (void)arg;
+  CHECK(!(key.data[0] & 1));
+  return DW_OK;
+}
+
+static void check_stripping(const struct wal_commit *c) {
+  struct wal_commit kept;
+  struct buf out = {0};
+  if (erasure_strip_commit(c, UINT64_MAX, erases_odd_keys, NULL, &out) == DW_OK) {
+    CHECK(payload_validate(out.data, out.len, 1, WAL_BLOCK_VERSION, NULL) == DW_OK);
+    CHECK(payload_next_commit(out.data, out.len, &(size_t){0}, &kept) == DW_OK && kept.body_bytes <= c->body_bytes);
+    CHECK(erasure_each_key_of(&kept, check_even, NULL) == DW_OK);
+  }
+  buf_free(&out);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   static dw_batch *batch;
   if (!batch) CHECK((batch = dw_batch_create()));
@@ -115,7 +139,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct buf out = {0};
   size_t off = 0;
   struct wal_commit c;
-  while (payload_next_commit(data, size, &off, &c) == DW_OK) put_commit(&out, &c, plain ? batch : NULL);
+  while (payload_next_commit(data, size, &off, &c) == DW_OK) {
+    put_commit(&out, &c, plain ? batch : NULL);
+    check_stripping(&c);
+  }
   CHECK(out.len == size && (size == 0 || memcmp(out.data, data, size) == 0));
   buf_free(&out);
   return 0;

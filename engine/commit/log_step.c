@@ -99,7 +99,7 @@ int log_block(dw_engine *e, uint8_t *memory, size_t n, uint32_t commits, struct 
   return wal_block_take(&like, memory, n, level_for(e, n), out);
 }
 
-static uint8_t *put_commit(uint8_t *p, const struct write_request *r) {
+uint8_t *log_put_commit(uint8_t *p, const struct write_request *r) {
   const uint32_t body_bytes = r->body_bytes - r->ext_bytes;
   *p++ = r->ext_bytes || r->user ? COMMIT_EXTENDED : 0;
   if (r->user) {
@@ -132,7 +132,7 @@ int log_build(dw_engine *e, const struct write_request *first, uint32_t commits,
   bool newer = false;
   for (uint32_t i = 0; i < commits; i++, r = r->next) {
     newer |= r->kind != BATCH_PLAIN || r->user;
-    n = (size_t)(put_commit(payload + n, r) - payload);
+    n = (size_t)(log_put_commit(payload + n, r) - payload);
   }
   const struct block_header like = {.kind = BLOCK_COMMITS, .commit_count = commits};
   const int rc = memory ? wal_block_take(&like, memory, n, level_for(e, n), out)

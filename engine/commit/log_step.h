@@ -26,5 +26,6 @@ int log_block(dw_engine *, uint8_t *memory, size_t n, uint32_t commits, struct w
 #define COMMIT_HEAD_BYTES 14u
 /* Encodes the head of a commit that has no extension. Returns its length. */
 size_t commit_head(uint8_t out[COMMIT_HEAD_BYTES], uint32_t ops, uint32_t body_bytes);
+uint8_t *log_put_commit(uint8_t *out, const struct write_request *); /* encodes the whole commit; returns its end */
 
 #endif

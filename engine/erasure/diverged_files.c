@@ -1,6 +1,5 @@
-/* Rewrites the files in DIR/diverged without the commits that name erased keys. The other commits may be acknowledged
- * writes that exist nowhere else, so they stay. A commit is removed as a whole, so that a replay cannot apply half of a
- * transaction. A placeholder keeps its LSN. */
+/* Rewrites the files in DIR/diverged without the changes of erased keys. The other changes may be acknowledged writes
+ * that exist nowhere else, so they stay, also those of the same commit. */
 #include <string.h>
 
 #include "engine/collections/changes.h"
@@ -18,30 +17,30 @@
 #include "wal/base/status.h"
 #include "wal/crypto/block_cipher.h"
 
-#define TOKEN_RESULTS_AT 9u /* in a token's record, after its kind and its LSN */
-
-/* A commit that deletes a key which never exists */
-static const uint8_t PLACEHOLDER[] = {0, 1, 4, OP_DELETE, 2, NS_ERASURES, 'x'};
-
 struct rewrite {
   dw_engine *e;
   struct erasure_filter *filter;
   const struct diverged_header *header; /* of the current file */
   struct data_age age;                  /* of the current block */
-  bool erased;                          /* the current commit must go */
+  bool erased;                          /* the current commit has erased data */
   struct buf scratch, payload;
   struct buf unfinished; /* the ids of the staged results whose last commit the current file lacks */
-  uint64_t tag;          /* while those are collected */
+  uint64_t tag;          /* the value tag, which that search may find */
   struct block_encryptor encryptor;
   int rc; /* of the file that stopped the listing */
 };
 
-static int check_key(void *arg, struct slice key) {
-  struct rewrite *w = arg;
+static int is_erased(void *arg, struct slice key, bool *erased) {
+  const struct rewrite *w = arg;
   enum erasure_verdict verdict;
   const int rc = erasure_filter_key(w->filter, key, w->age, &verdict);
-  w->erased |= verdict == DATA_ERASED;
+  *erased = verdict == DATA_ERASED;
   return rc;
+}
+
+static int check_key(void *arg, struct slice key) {
+  struct rewrite *w = arg;
+  return w->erased ? DW_OK : is_erased(w, key, &w->erased);
 }
 
 /* ---- staged results that never got their key ------------------------------------------------------- */
@@ -107,8 +106,8 @@ static int check_cleanup(struct rewrite *w, const struct wal_commit *commit) {
   return last.key ? erasure_filter_system_op(w->filter, &last, w->age, &w->erased) : DW_OK;
 }
 
-/* A stored reply may come from a key that the commit has only read. Zeros make it a token without results. `copy` is
- * where w->payload has the commit's body. */
+/* A stored reply may come from a key that the commit has only read. `copy` is where w->payload has the commit's body.
+ */
 static int clear_replies(struct rewrite *w, const struct wal_commit *commit, uint8_t *copy, bool *changed) {
   struct wal_op op;
   for (size_t at = 0; body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) {
@@ -120,22 +119,24 @@ static int clear_replies(struct rewrite *w, const struct wal_commit *commit, uin
     const int rc = erasure_filter_system_op(w->filter, &op, w->age, &erased);
     if (rc) return rc;
     if (!erased) continue;
-    memset(copy + (op.val - commit->body) + TOKEN_RESULTS_AT, 0, op.vlen - TOKEN_RESULTS_AT);
+    token_clear_results(copy + (op.val - commit->body), op.vlen);
     *changed |= memcmp(copy + (op.val - commit->body), op.val, op.vlen) != 0;
   }
   return DW_OK;
 }
 
-/* Appends the commit, which is encoded as `bytes`, or a placeholder to w->payload. */
+/* Appends the commit, which is encoded as `bytes`, or what is kept of it to w->payload. */
 static int filter_commit(struct rewrite *w, const struct wal_commit *commit, struct slice bytes, bool *changed) {
   const size_t body_at = w->payload.len + (size_t)(commit->body - bytes.data);
   w->erased = false;
   int rc = check_cleanup(w, commit);
   if (rc == DW_OK) rc = check_unfinished(w, commit);
+  const bool has_no_owner = w->erased;
   if (rc == DW_OK) rc = erasure_each_key_of(commit, check_key, w);
   if (rc) return rc;
   *changed |= w->erased;
-  if (w->erased) return buf_append(&w->payload, PLACEHOLDER, sizeof PLACEHOLDER);
+  if (has_no_owner) return erasure_append_empty_commit(&w->payload);
+  if (w->erased) return erasure_strip_commit(commit, w->tag, is_erased, w, &w->payload);
   rc = buf_append(&w->payload, bytes.data, bytes.n);
   return rc ? rc : clear_replies(w, commit, w->payload.data + body_at, changed);
 }
@@ -180,7 +181,7 @@ static int erase_in_file(void *arg, const char *name, int header_rc, const struc
   int rc = header_rc ? header_rc : diverged_rewrite(w->e, name, note_unfinished, w, &changed);
   if (rc == DW_OK) rc = diverged_rewrite(w->e, name, filter_block, w, &changed);
   if (rc == DW_OK && changed)
-    engine_log(w->e, DW_LOG_WARN, "erasure: removed the commits that name erased keys from " DIVERGED_DIR "/%s", name);
+    engine_log(w->e, DW_LOG_WARN, "erasure: removed the changes of erased keys from " DIVERGED_DIR "/%s", name);
   return w->rc = rc ? dw_fail_prefix(rc, "cannot erase in " DIVERGED_DIR "/%s", name) : DW_OK;
 }
 

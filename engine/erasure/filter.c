@@ -297,7 +297,7 @@ int erasure_filter_snapshot_key(struct erasure_filter *f, uint8_t ns, struct sli
   return rc;
 }
 
-static bool holds_user_data(uint8_t ns) {
+bool erasure_ns_holds_user_data(uint8_t ns) {
   return ns == NS_TOKENS || ns == NS_RESERVATIONS || ns == NS_DEADLINES || ns == NS_MERGE_STATE || ns == NS_CONFLICTS ||
          ns == NS_PREPARED || ns == NS_ELEMENTS || ns == NS_OWNERS;
 }
@@ -307,7 +307,7 @@ int erasure_filter_system_op(struct erasure_filter *f, const struct wal_op *op, 
   const int rc = update(f, age.lsn);
   const bool earlier = age.lsn ? age.lsn <= f->cleaned_lsn || f->recorded_lsn > f->cleaned_lsn
                                : f->recorded_lsn && follows_diverged(f, f->recorded_lsn, f->recorded_ms, age);
-  *erased = op->key[0] == NS_ERASURES || (earlier && holds_user_data(op->key[0]));
+  *erased = op->key[0] == NS_ERASURES || (earlier && erasure_ns_holds_user_data(op->key[0]));
   return rc;
 }
 
@@ -383,15 +383,19 @@ static struct slice locks_of(const struct wal_op *op) {
                                                                                             : (struct slice){0};
 }
 
+int erasure_each_key_of_op(const struct wal_op *op, int (*visit)(void *, struct slice), void *arg) {
+  const struct slice key = key_of(op);
+  struct key_lock lock;
+  int rc = key.n ? visit(arg, key) : DW_OK;
+  for (struct slice locks = locks_of(op); rc == DW_OK && key_lock_next(&locks, &lock);)
+    if (lock.key.n) rc = visit(arg, lock.key);
+  return rc;
+}
+
 int erasure_each_key_of(const struct wal_commit *commit, int (*visit)(void *, struct slice), void *arg) {
   struct wal_op op;
   int rc = DW_OK;
-  for (size_t at = 0; rc == DW_OK && body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) {
-    const struct slice key = key_of(&op);
-    struct key_lock lock;
-    if (key.n) rc = visit(arg, key);
-    for (struct slice locks = locks_of(&op); rc == DW_OK && key_lock_next(&locks, &lock);)
-      if (lock.key.n) rc = visit(arg, lock.key);
-  }
+  for (size_t at = 0; rc == DW_OK && body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;)
+    rc = erasure_each_key_of_op(&op, visit, arg);
   return rc;
 }

@@ -173,4 +173,10 @@ int erasure_roster_cache(dw_engine *); /* updates the module's copy */
 /* Logs the additions. No erasure that was cleaned up to finished_lsn still waits for a node. */
 int erasure_roster_log(dw_engine *, struct gathered_facts *, dw_lsn finished_lsn);
 
+/* ---- filter.c and strip_commit.c ------------------------------------------------------------------- */
+
+bool erasure_ns_holds_user_data(uint8_t ns); /* for a namespace that is not a database */
+int erasure_each_key_of_op(const struct wal_op *, int (*visit)(void *arg, struct slice key), void *arg);
+int erasure_append_empty_commit(struct buf *out); /* one that changes nothing; errors: DW_NO_MEMORY */
+
 #endif

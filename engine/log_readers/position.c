@@ -57,12 +57,16 @@ int dw_position_parse(const char *text, size_t n, dw_position *out) {
 
 /* ---- making positions ------------------------------------------------------------------------------ */
 
-static uint64_t cluster_hash(const struct log_history *h) {
-  return hash64(&h->cluster, sizeof h->cluster) >> 32;
+static uint64_t cluster_hash(const struct hash128 *cluster) {
+  return hash64(cluster, sizeof *cluster) >> 32;
+}
+
+bool position_is_in_cluster(const dw_position *p, const struct hash128 *cluster) {
+  return p->history[POSITION_HASHES] >> 32 == cluster_hash(cluster);
 }
 
 static uint64_t hashes_of(const struct log_history *h, const struct epoch_record *r) {
-  return cluster_hash(h) << 32 | epoch_record_hash(r) >> 32;
+  return cluster_hash(&h->cluster) << 32 | epoch_record_hash(r) >> 32;
 }
 
 /* Returns the epoch of the commit at `lsn`, or NULL. */
@@ -152,7 +156,7 @@ static int check_unknown_epoch(const struct log_history *h, const dw_position *p
 int position_check(const struct log_history *h, const dw_position *p, dw_dropped *d) {
   if (!is_well_formed(p)) return dw_fail(DW_INVALID, "invalid feed position: no feed has reported it");
   if (!p->epoch) return DW_OK;
-  if (p->history[POSITION_HASHES] >> 32 != cluster_hash(h))
+  if (!position_is_in_cluster(p, &h->cluster))
     return dw_fail(DW_INVALID, "the feed position belongs to another cluster");
   if (position_horizon(p) == UINT64_MAX)
     return dw_fail(DW_STALE, "the position is that of an export which omitted linked keys because of an erasure, and "

@@ -57,6 +57,7 @@ int position_check(const struct log_history *, const dw_position *, dw_dropped *
  * (common_history.h). Returns false if there is none. In both cases, it advances *epoch to the newest one. */
 bool history_find_failover(const struct log_history *, uint64_t *epoch, dw_lsn common, dw_lsn *kept);
 
+bool position_is_in_cluster(const dw_position *, const struct hash128 *cluster_id); /* not for the position 0 */
 /* Moves past the next commit. `in_epoch` is any position from position_at in that commit's epoch. */
 void position_advance(dw_position *, const dw_position *in_epoch);
 /* Records that the reader has seen data up to `horizon`, a result of position_at in the same history. */

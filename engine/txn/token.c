@@ -314,6 +314,10 @@ bool token_has_reply(const struct token_record *r, size_t record_bytes) {
          (r->result.added_n > 2 && r->result.added[0] == TOKEN_RESULT_IS_TEXT);
 }
 
+void token_clear_results(uint8_t *record, size_t record_bytes) {
+  if (record_bytes > FIXED_BYTES) memset(record + FIXED_BYTES, 0, record_bytes - FIXED_BYTES);
+}
+
 void token_encode_no_reply(dw_lsn lsn, const uint8_t *head, uint8_t record[TOKEN_NO_REPLY_BYTES]) {
   record[0] = TOKEN_DONE;
   put_u64(record + 1, lsn);

@@ -54,6 +54,7 @@ int token_record_see(void *record, const char *val, size_t n); /* a store_see_fn
 #define TOKEN_EXTRA_HEAD_BYTES 9u
 #define TOKEN_RESULT_IS_TEXT INT64_MIN
 bool token_has_reply(const struct token_record *, size_t record_bytes);
+void token_clear_results(uint8_t *record, size_t record_bytes); /* in place; it keeps only the kind and the LSN */
 /* Encodes the record of a write whose reply is not stored. If `head` is NULL, the head's bytes are left unset. */
 #define TOKEN_NO_REPLY_BYTES (26u + TOKEN_EXTRA_HEAD_BYTES)
 void token_encode_no_reply(dw_lsn, const uint8_t *head, uint8_t record[TOKEN_NO_REPLY_BYTES]);

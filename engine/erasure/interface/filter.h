@@ -86,4 +86,10 @@ int erasure_filter_last(struct erasure_filter *, struct slice key, struct last_e
 /* Calls `visit` with each user's key that the commit names, also in its records, until that returns an error. */
 int erasure_each_key_of(const struct wal_commit *, int (*visit)(void *arg, struct slice key), void *arg);
 
+/* For a diverged commit that names an erased key. Appends it to `out`, encoded as in a block, with only the changes of
+ * the other keys. `tag` is the cluster's value tag. Errors: DW_NO_MEMORY, and those of `is_erased`. */
+typedef int erasure_key_test(void *arg, struct slice key, bool *erased);
+int erasure_strip_commit(const struct wal_commit *, uint64_t tag, erasure_key_test *is_erased, void *arg,
+                         struct buf *out);
+
 #endif

@@ -209,6 +209,8 @@ cli_table cli_diverged = {
    FLAGS(OPTION("--to", "HOST:PORT", flag.replay.to, "the primary's --resp port"),
          SWITCH("--dry-run", flag.replay.dry_run, "report what would be written, but write nothing"),
          SWITCH("--only-missing", flag.replay.only_missing, "write only keys that do not exist on the primary"),
+         SWITCH("--overwrite-counters", flag.replay.overwrite_counters,
+                "also replace a number that both primaries may have incremented"),
          OPTION("--resume", "ID", flag.replay.resume, "continue the interrupted replay that printed this id"))},
   {0}};
 

@@ -7,7 +7,7 @@
 struct replay_options {
   const char *to;
   const char *resume; /* the id of an interrupted run, or NULL */
-  bool dry_run, only_missing;
+  bool dry_run, only_missing, overwrite_counters;
 };
 int cli_replay(const char *file, const struct replay_options *);
 

@@ -2,7 +2,7 @@
  * primary, as ordinary client writes.
  *
  *  pass 0  Collect the idempotency tokens (engine/txn/token_internal.h). A write whose token the new primary
- *          has already recorded or given up is skipped. So is one that names an erased key (replay_erased.h).
+ *          has already recorded or given up is skipped. So are the changes of erased keys (replay_erased.h).
  *  pass 1  Collect all keys in the file and find the last operation on each (replay_plan.h).
  *  pass 2  Apply those operations in groups: GET the current value, report the change, then SET or DEL.
  *  last    Record the tokens of the replayed writes, so that a client's retry is not applied a second time.
@@ -13,7 +13,8 @@
  *
  * A counter may have changed on the new primary, so its old value is useless. If a key was only incremented, the sum
  * of the increments is applied with INCRBY. Only confirmed reservations count; the others have been or will be
- * returned.
+ * returned. A counter whose increments the log does not show is skipped if both sides have changed it
+ * (replay_counters.h).
  *
  * Links bring back what another cluster has. So commits that a link has merged are left out, and linked counters are
  * only listed.
@@ -31,6 +32,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/prepared/record.h"
 #include "engine/role/diverged.h"
 #include "engine/txn/counter.h"
 #include "replication/cli/connect_options.h"
@@ -439,6 +441,7 @@ static int flush(struct replay *r) {
   if (rc && !r->report.options->dry_run) report_unconfirmed(r);
   r->n = 0;
   r->report.bytes.len = 0;
+  r->report.caught_up = false;
   return rc;
 }
 
@@ -455,15 +458,30 @@ static int ask_names(struct replay *r) {
   return rc;
 }
 
+static bool is_to_record(const struct replay_token *token) {
+  return !token->known && !token->confirms;
+}
+
 static int record_tokens(struct replay *r) {
   struct token_group tokens = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
-    if (!one->known && !one->confirms) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
+    if (is_to_record(one)) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
     if (tokens.count == GROUP_OPS) rc = record(r, &tokens);
   }
   return rc ? rc : record(r, &tokens);
+}
+
+static void print_tokens(const struct replay_tokens *tokens) {
+  printf(
+      "All keys were replayed, so do not run the replay again. To finish it, send these commands before clients retry "
+      "their writes:\n");
+  for (const struct replay_token *one = tokens->list; one < tokens->list + tokens->n; one++) {
+    dw_token token;
+    memcpy(token.bytes, one->token, TOKEN_BYTES);
+    if (is_to_record(one)) printf("DW.REPLAYED %s\n", prepared_id_text(&token).text);
+  }
 }
 
 static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -479,6 +497,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .deadline_ms = s->deadline_ms,
                          .adds = o->what == REPLAY_ADDED,
                          .linked = o->linked,
+                         .may_count = o->may_count,
                          .key = r->report.bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};
@@ -498,8 +517,10 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
 /* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. */
 static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
   const bool needs_run = !o->dry_run && (r->plan->adds || r->names->n);
-  int rc =
-      needs_run || o->resume ? replay_run_open(&r->run, r->erased.address, file, r->planned.kept_commits, o) : DW_OK;
+  bool records_tokens = false;
+  for (size_t i = 0; i < r->names->n && !o->dry_run && !o->only_missing; i++)
+    records_tokens |= is_to_record(&r->names->list[i]);
+  int rc = needs_run || o->resume ? replay_run_open(&r->run, r->erased.address, file, records_tokens, o) : DW_OK;
   if (rc) return rc;
   if (o->resume)
     printf("The unfinished keys follow. An increment or element that they already have is not added again\n");
@@ -507,12 +528,11 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
   const bool wrote_all = rc == DW_OK;
-  if (wrote_all && !o->dry_run && !o->only_missing) rc = record_tokens(r);
+  if (wrote_all && records_tokens) rc = record_tokens(r);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
   else if (rc && wrote_all)
-    printf("All keys were replayed, so do not run the replay again. It could not record all idempotency tokens, so a "
-           "write that a client retries may be applied twice\n");
+    print_tokens(r->names);
   else if (rc && r->began_writing && r->plan->adds)
     printf("The replay has stopped. Do not run it again, because that would repeat its increments and list elements. "
            "--dry-run lists all keys; apply those that are unfinished or missing above by hand\n");
@@ -523,12 +543,9 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
 
 /* Fails if a replay that has reached its end may have left keys in a state that the old primary never had. */
 static int check_outcome(const struct replay *r) {
-  if (r->doubtful) printf("Check the %llu keys or elements that are listed with \"cannot replay\"\n", (ull)r->doubtful);
-  if (!r->run.lost_commits)
-    return r->doubtful ? dw_fail(DW_CONFLICT, "the replay has ended, but has left out some writes") : DW_OK;
-  return dw_fail(DW_CONFLICT, "the replay has ended, but an erasure has removed transactions since it began. The "
-                              "interrupted replay may have written some of their other keys, "
-                              "so check the keys that your application writes together with the erased ones");
+  if (!r->doubtful) return DW_OK;
+  printf("Check the %llu keys or elements that are listed with \"cannot replay\"\n", (ull)r->doubtful);
+  return dw_fail(DW_CONFLICT, "the replay has ended, but has left out some writes");
 }
 
 static int replay_file(const char *file, const struct replay_options *o) {
@@ -538,13 +555,15 @@ static int replay_file(const char *file, const struct replay_options *o) {
   char *address = cli_node(o->to);
   int rc = !address ? DW_INVALID : r ? replay_walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
   if (rc == DW_OK && r) {
-    *r = (struct replay){.plan = &x, .names = &names, .report.options = o, .ns = NS_USER};
+    *r = (struct replay){.plan = &x, .names = &names, .report = {.options = o, .counters = &x.counters}, .ns = NS_USER};
+    x.counters = (struct replay_counters){.address = address, .file = file};
+    names.erased = &r->planned;
     rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);
     r->erased = (struct erased_keys){.address = address, .command = "diverged replay"};
-    if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &names.erased, &r->planned);
+    if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &r->planned);
     if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->report.now_ms);
     if (rc == DW_OK) rc = write_plan(r, file, o);
     if (r->older_release)
@@ -557,10 +576,13 @@ static int replay_file(const char *file, const struct replay_options *o) {
     buf_free(&r->report.bytes);
     buf_free(&r->command);
     buf_free(&r->planned.known);
+    buf_free(&r->planned.changes);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->report.written,
            o->dry_run ? "would be written" : "written", (ull)r->report.same, (ull)r->report.left);
-    if (names.erased.len)
-      printf("%zu commits were skipped because they name erased keys\n", names.erased.len / sizeof(dw_lsn));
+    if (r->planned.commits) printf("%llu commits name erased keys, which were skipped\n", (ull)r->planned.commits);
+    if (r->report.contested)
+      printf("%llu counters were skipped because both primaries may have incremented them; correct them by hand\n",
+             (ull)r->report.contested);
     if (r->report.incomplete)
       printf("%llu collections have changes that cannot be replayed; `dabbawal diverged show` lists their commands\n",
              (ull)r->report.incomplete);
@@ -568,7 +590,6 @@ static int replay_file(const char *file, const struct replay_options *o) {
   free(r);
   free(address);
   free(names.list);
-  buf_free(&names.erased);
   replay_plan_free(&x);
   return rc;
 }

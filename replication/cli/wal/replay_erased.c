@@ -18,10 +18,10 @@ struct commit {
 struct search {
   struct erased_keys *primary;
   struct replay_erasures *out;
-  struct buf *found, scratch, key_bytes;
+  struct buf scratch, key_bytes;
   struct diverged_header header;
   struct commit current;
-  dw_lsn last_found, last_named;
+  dw_lsn last_found;
   size_t count;
   struct slice keys[ERASED_KEYS_MAX]; /* only their lengths are set while `key_bytes` grows */
   struct commit commits[ERASED_KEYS_MAX];
@@ -50,10 +50,43 @@ static int by_value(const void *x, const void *y) {
   return (*a > *b) - (*a < *b);
 }
 
+static bool has_hash(const struct buf *set, uint64_t hash) {
+  return set->len && bsearch(&hash, set->data, set->len / sizeof hash, sizeof hash, by_value);
+}
+
+static int add_hash(struct buf *set, uint64_t hash) {
+  return buf_append(set, &hash, sizeof hash);
+}
+
+static void sort_hashes(struct buf *set) {
+  if (set->len) qsort(set->data, set->len / sizeof(uint64_t), sizeof(uint64_t), by_value);
+}
+
 bool replay_knew_erasure(const struct replay_erasures *x, struct slice key, const struct last_erasure *erasure) {
-  const struct buf *known = &x->known;
-  const uint64_t wanted = fingerprint(key, erasure);
-  return known->len && bsearch(&wanted, known->data, known->len / sizeof wanted, sizeof wanted, by_value);
+  return has_hash(&x->known, fingerprint(key, erasure));
+}
+
+static uint64_t hash_change(dw_lsn lsn, struct slice key) {
+  return hash64(key.data, key.n) + lsn;
+}
+
+struct stripped_commit {
+  const struct buf *changes;
+  dw_lsn lsn;
+};
+
+static int was_found(void *arg, struct slice key, bool *erased) {
+  const struct stripped_commit *c = arg;
+  *erased = has_hash(c->changes, hash_change(c->lsn, key));
+  return DW_OK;
+}
+
+int replay_strip_erased(const struct replay_erasures *x, dw_lsn lsn, uint64_t tag, struct wal_commit *commit,
+                        struct buf *room) {
+  if (!has_hash(&x->changes, hash_change(lsn, (struct slice){0}))) return DW_OK;
+  room->len = 0;
+  const int rc = erasure_strip_commit(commit, tag, was_found, &(struct stripped_commit){&x->changes, lsn}, room);
+  return rc ? rc : payload_next_commit(room->data, room->len, &(size_t){0}, commit);
 }
 
 static int ask(struct search *s) {
@@ -62,13 +95,15 @@ static int ask(struct search *s) {
   for (size_t i = 0; rc == DW_OK && i < s->count; i++) {
     const struct last_erasure *erasure = &s->answers[i];
     const struct commit *commit = &s->commits[i];
-    if (erasure->id[0])
-      rc = buf_append(&s->out->known, &(uint64_t){fingerprint(s->keys[i], erasure)}, sizeof(uint64_t));
-    if (rc || !erasure->id[0] || commit->lsn == s->last_found || !is_erased(s, commit, erasure)) continue;
+    if (!erasure->id[0]) continue;
+    rc = add_hash(&s->out->known, fingerprint(s->keys[i], erasure));
+    if (rc || !is_erased(s, commit, erasure)) continue;
+    rc = add_hash(&s->out->changes, hash_change(commit->lsn, s->keys[i]));
+    if (rc || commit->lsn == s->last_found) continue;
     s->last_found = commit->lsn;
-    s->out->kept_commits--;
-    printf("LSN %llu: skipped, it names a key of the erasure %s\n", (unsigned long long)s->last_found, erasure->id);
-    rc = buf_append(s->found, &s->last_found, sizeof s->last_found);
+    s->out->commits++;
+    printf("LSN %llu: names a key of the erasure %s, which is skipped\n", (unsigned long long)commit->lsn, erasure->id);
+    rc = add_hash(&s->out->changes, hash_change(commit->lsn, (struct slice){0}));
   }
   s->count = s->key_bytes.len = 0;
   return rc;
@@ -78,8 +113,6 @@ static int add_key(void *arg, struct slice key) {
   struct search *s = arg;
   const int rc = buf_append(&s->key_bytes, key.data, key.n);
   if (rc) return rc;
-  s->out->kept_commits += s->last_named != s->current.lsn;
-  s->last_named = s->current.lsn;
   s->keys[s->count].n = key.n;
   s->commits[s->count] = s->current;
   return ++s->count == ERASED_KEYS_MAX ? ask(s) : DW_OK;
@@ -96,14 +129,12 @@ static int search_block(struct search *s, const struct wal_block *b) {
   return rc;
 }
 
-int replay_find_erased(const char *path, struct erased_keys *primary, struct buf *lsns, struct replay_erasures *out) {
-  const struct buf *known = &out->known;
+int replay_find_erased(const char *path, struct erased_keys *primary, struct replay_erasures *out) {
   struct diverged_file *file = NULL;
   struct wal_block *b;
   struct search *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->primary = primary;
-  s->found = lsns;
   s->out = out;
   int rc = diverged_open(env_posix(), path, &s->header, &file);
   while (rc == DW_OK && (rc = diverged_next(file, &b)) == DW_OK) {
@@ -111,7 +142,8 @@ int replay_find_erased(const char *path, struct erased_keys *primary, struct buf
     wal_block_unref(b);
   }
   if (file && rc == DW_NOT_FOUND) rc = ask(s);
-  if (known->len) qsort(known->data, known->len / sizeof(uint64_t), sizeof(uint64_t), by_value);
+  sort_hashes(&out->known);
+  sort_hashes(&out->changes);
   diverged_close(file);
   buf_free(&s->scratch);
   buf_free(&s->key_bytes);

@@ -14,6 +14,7 @@ struct replay_entry {
   bool collection;
   int64_t delta;
   bool linked_increment;
+  bool is_number, may_count;
 };
 
 static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -28,8 +29,19 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
                       : DW_OK;
   if (rc) return rc;
   const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
-  const struct replay_entry entry = {
-      x->keys.len, op->klen, ordinal, !sum, stands, collection, counts ? sum->delta : 0, sum && s->linked};
+  const enum number_kind number =
+      op->type == OP_PUT ? replay_number_kind((struct slice){op->val, op->vlen}) : NOT_A_NUMBER;
+  const bool may_count = sum || number == DECIMAL_FRACTION || (number && (s->in_format_1 || s->deadline_ms));
+  const struct replay_entry entry = {x->keys.len,
+                                     op->klen,
+                                     ordinal,
+                                     !sum,
+                                     stands,
+                                     collection,
+                                     counts ? sum->delta : 0,
+                                     sum && s->linked,
+                                     number != NOT_A_NUMBER,
+                                     may_count};
   rc = buf_append(&x->entries, &entry, sizeof entry);
   return rc ? rc : buf_append(&x->keys, op->key, op->klen);
 }
@@ -48,7 +60,7 @@ static bool same_key(const struct replay_plan *x, const struct replay_entry *a, 
 }
 
 /* Decides what to write for the n operations on one key. The sum is unsigned, so intermediate overflow is harmless. */
-static void decide(struct replay_plan *x, const struct replay_entry *op, size_t n) {
+static int decide(struct replay_plan *x, const struct replay_entry *op, size_t n) {
   uint64_t sum = 0;
   bool value = false, overwritten = false, linked = false;
   for (size_t i = 0; i < n; i++) {
@@ -59,15 +71,18 @@ static void decide(struct replay_plan *x, const struct replay_entry *op, size_t 
   }
   x->adds |= !value || op[n - 1].collection;
   if (linked) {
-    x->outcome[op[n - 1].ordinal] = (struct replay_outcome){REPLAY_ADDED, (int64_t)sum, true};
-    return;
+    x->outcome[op[n - 1].ordinal] = (struct replay_outcome){.what = REPLAY_ADDED, .sum = (int64_t)sum, .linked = true};
+    return DW_OK;
   }
   while (value && !op[n - 1].stands) n--;
-  x->outcome[op[n - 1].ordinal] = value ? (struct replay_outcome){.what = REPLAY_AS_IT_IS}
+  const struct slice key = {x->keys.data + op->key, op->klen};
+  const bool may_count = value && op->may_count && op[n - 1].is_number;
+  x->outcome[op[n - 1].ordinal] = value ? (struct replay_outcome){.what = REPLAY_AS_IT_IS, .may_count = may_count}
                                         : (struct replay_outcome){.what = REPLAY_ADDED, .sum = (int64_t)sum};
-  if (!op[n - 1].collection) return;
+  if (!op[n - 1].collection) return may_count ? replay_counters_watch(&x->counters, key) : DW_OK;
   x->outcome[op[n - 1].ordinal].what = REPLAY_COLLECTION;
-  lost_collections_find(&x->collections, (struct slice){x->keys.data + op->key, op->klen})->replaces |= overwritten;
+  lost_collections_find(&x->collections, key)->replaces |= overwritten;
+  return DW_OK;
 }
 
 static int find_last(struct replay_plan *x) {
@@ -78,7 +93,8 @@ static int find_last(struct replay_plan *x) {
   if (n) qsort_r(entry, n, sizeof *entry, by_key, x->keys.data);
   for (size_t i = 0, first = 0; i < n; i++) {
     if (i + 1 < n && same_key(x, &entry[i], &entry[i + 1])) continue;
-    decide(x, entry + first, i + 1 - first);
+    const int rc = decide(x, entry + first, i + 1 - first);
+    if (rc) return rc;
     first = i + 1;
   }
   return DW_OK;
@@ -94,5 +110,6 @@ void replay_plan_free(struct replay_plan *x) {
   buf_free(&x->entries);
   free(x->outcome);
   lost_collections_free(&x->collections);
+  replay_counters_free(&x->counters);
   buf_free(&x->keys);
 }

@@ -3,6 +3,7 @@
 #define DW_CLI_WAL_REPLAY_PLAN_H
 
 #include "replication/cli/wal/lost_collections.h"
+#include "replication/cli/wal/replay_counters.h"
 #include "replication/cli/wal/replay_walk.h"
 
 /* What to write for an operation: nothing, because a later one on the key supersedes it; the operation itself;
@@ -11,7 +12,8 @@ enum replay_outcome_kind { REPLAY_NOTHING, REPLAY_AS_IT_IS, REPLAY_ADDED, REPLAY
 struct replay_outcome {
   enum replay_outcome_kind what;
   int64_t sum;
-  bool linked; /* the sum is only listed */
+  bool linked;    /* the sum is only listed */
+  bool may_count; /* the value is a number that may have come from the key's earlier one */
 };
 
 struct replay_plan {
@@ -20,9 +22,10 @@ struct replay_plan {
   struct replay_outcome *outcome; /* per ordinal */
   size_t ordinals;
   struct lost_collections collections;
-  bool adds;       /* it has increments or collections, which a second replay may add again */
-  bool renamed;    /* the last change of a collection was a rename that can be repeated */
-  uint64_t now_ms; /* by the new primary's clock */
+  struct replay_counters counters; /* watches the keys with `may_count` */
+  bool adds;                       /* it has increments or collections, which a second replay may add again */
+  bool renamed;                    /* the last change of a collection was a rename that can be repeated */
+  uint64_t now_ms;                 /* by the new primary's clock */
 };
 
 /* Fills a zeroed plan. The caller frees it, also after an error. */

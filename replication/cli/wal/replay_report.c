@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/txn/counter.h"
+#include "replication/cli/wal/replay_counters.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/resp/client/call.h"
 
@@ -48,6 +49,24 @@ static const char *why_expired(const struct group_op *op) {
              : "the key has expired";
 }
 
+/* Returns true if overwriting the primary's number could lose increments. */
+static bool report_contested(struct replay_report *r, const struct group_op *op, const struct resp_reader *reply) {
+  if (!op->may_count || r->options->overwrite_counters || reply->kind != '$' ||
+      !replay_number_kind((struct slice){reply->text.data, reply->text.len}))
+    return false;
+  if (!r->caught_up) replay_counters_catch_up(r->counters);
+  r->caught_up = true;
+  if (replay_counters_is_unchanged(r->counters, op->ns, (struct slice){r->bytes.data + op->key, op->klen}))
+    return false;
+  r->left++;
+  r->contested++;
+  printf("put ");
+  replay_print_key(r, op);
+  printf(": skipped, both primaries may have incremented it; the file has %.*s and the primary has %.*s\n",
+         (int)op->vlen, (const char *)r->bytes.data + op->val, (int)reply->text.len, (const char *)reply->text.data);
+  return true;
+}
+
 void replay_report_string(struct replay_report *r, struct group_op *op, bool there, const struct resp_reader *reply) {
   op->there = there && !op->was_missing;
   if (deadline_passed(op->deadline_ms, r->now_ms)) {
@@ -67,6 +86,7 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
                         !reply->text_cut && memcmp(reply->text.data, val, op->vlen) == 0
                   : !there;
   bool leave = !same && r->options->only_missing && (there || !put);
+  if (!same && !leave && report_contested(r, op, reply)) return;
   op->write = !same && !leave;
   const char *would = leave || !r->options->dry_run ? "" : "would be ", *action = leave ? "skipped"
                                                                                   : put ? "replaced"

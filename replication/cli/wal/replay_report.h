@@ -5,6 +5,7 @@
 #include "replication/cli/wal/diverged.h"
 #include "replication/cli/wal/lost_collections.h"
 
+struct replay_counters;
 struct resp_reader;
 
 struct group_op {
@@ -18,6 +19,7 @@ struct group_op {
   uint64_t sent, done;    /* the commands that this attempt has passed, and those that the primary has run */
   bool adds;              /* the value is an increment */
   bool linked;            /* a link may bring that increment back */
+  bool may_count;         /* see replay_outcome */
   size_t key, val;        /* offsets in replay_report.bytes */
   uint32_t klen, vlen;
   bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
@@ -29,7 +31,9 @@ struct replay_report {
   const struct replay_options *options;
   uint64_t now_ms;  /* by the primary's clock */
   struct buf bytes; /* the keys and values of the current group */
-  uint64_t written, same, left, incomplete;
+  uint64_t written, same, left, incomplete, contested;
+  struct replay_counters *counters;
+  bool caught_up; /* `counters` has read the feed for the current group */
 };
 
 void replay_print_key(const struct replay_report *, const struct group_op *);

@@ -31,12 +31,6 @@ static dw_token token_of_run(const struct replay_run *run, enum replay_fact fact
   return replay_run_token(run, fact, 0, (struct slice){0}, (struct slice){0});
 }
 
-static dw_token token_of_commits(const struct replay_run *run, uint64_t count) {
-  uint8_t bytes[sizeof count];
-  put_u64(bytes, count);
-  return replay_run_token(run, RUN_HAD_COMMITS, 0, (struct slice){0}, (struct slice){bytes, sizeof bytes});
-}
-
 /* The id is a version 7 UUID, which begins with its time. The seed also covers the file and the options, so that the
  * primary does not know a run that is continued with other ones. */
 static int take_id(struct replay_run *run, const char *id, const char *file, bool only_missing) {
@@ -69,9 +63,9 @@ static int look_up(const char *address, dw_token token, char *kind) {
               kind);
 }
 
-static int find_run(struct replay_run *run, const char *address, uint64_t kept_commits) {
+static int find_run(const struct replay_run *run, const char *address) {
   char kind;
-  int rc = look_up(address, token_of_run(run, RUN_BEGAN), &kind);
+  const int rc = look_up(address, token_of_run(run, RUN_BEGAN), &kind);
   if (rc) return rc;
   if (kind == '+')
     return dw_fail(DW_STALE,
@@ -84,9 +78,7 @@ static int find_run(struct replay_run *run, const char *address, uint64_t kept_c
         "nothing was written: %s does not know the replay %s of this file with these options. If all of them are "
         "right, a failover or a restore has undone that whole replay; run it again without --resume",
         address, run->id);
-  rc = look_up(address, token_of_commits(run, kept_commits), &kind);
-  run->lost_commits = rc == DW_OK && kind != ':';
-  return rc;
+  return DW_OK;
 }
 
 /* Only the primary knows the time by which it keeps tokens. If it does not make an id, this clock must do. */
@@ -103,18 +95,28 @@ static int make_id(struct replay_run *run, const char *address, const char *file
 }
 
 /* The write uses both commands that the run will need, so that a missing permission shows before the first key. */
-static int begin_run(const struct replay_run *run, const char *address, uint64_t kept_commits) {
-  const dw_token began = token_of_run(run, RUN_BEGAN), commits = token_of_commits(run, kept_commits);
+static int begin_run(const struct replay_run *run, const char *address) {
+  const dw_token began = token_of_run(run, RUN_BEGAN), probe = token_of_run(run, RUN_MAY_RECORD);
   char kind;
-  return call(address, 4, (const void *[]){"DW.ONCE", began.bytes, "DW.REPLAYED", commits.bytes},
+  return call(address, 4, (const void *[]){"DW.ONCE", began.bytes, "DW.REPLAYED", probe.bytes},
               (size_t[]){strlen("DW.ONCE"), TOKEN_BYTES, strlen("DW.REPLAYED"), TOKEN_BYTES}, &kind);
 }
 
-int replay_run_open(struct replay_run *run, const char *address, const char *file, uint64_t kept_commits,
+static int check_may_record(const struct replay_run *run, const char *address) {
+  const dw_token probe = token_of_run(run, RUN_MAY_RECORD);
+  char kind;
+  const int rc = call(address, 2, (const void *[]){"DW.REPLAYED", probe.bytes},
+                      (size_t[]){strlen("DW.REPLAYED"), TOKEN_BYTES}, &kind);
+  return rc ? dw_fail_prefix(rc, "nothing was written: this file has idempotency tokens, and a client's retry could be "
+                                 "applied twice unless DW.REPLAYED records them")
+            : DW_OK;
+}
+
+int replay_run_open(struct replay_run *run, const char *address, const char *file, bool records_tokens,
                     const struct replay_options *o) {
   int rc = o->resume ? take_id(run, o->resume, file, o->only_missing) : make_id(run, address, file, o->only_missing);
-  if (rc || o->resume) return rc ? rc : find_run(run, address, kept_commits);
-  rc = begin_run(run, address, kept_commits);
+  if (rc || o->resume) return rc ? rc : find_run(run, address);
+  rc = begin_run(run, address);
   if (rc == DW_OK) {
     cli_wrong("diverged replay", "if this replay is interrupted, continue it with --resume %s", run->id);
     return DW_OK;
@@ -122,6 +124,7 @@ int replay_run_open(struct replay_run *run, const char *address, const char *fil
   run->id[0] = 0;
   const enum error_reason reason = dw_error_reason();
   if (reason != REASON_UNKNOWN_COMMAND && reason != REASON_PERMISSION_DENIED) return rc;
+  if (reason == REASON_PERMISSION_DENIED && records_tokens && (rc = check_may_record(run, address))) return rc;
   cli_wrong("diverged replay",
             "warning: this replay cannot be resumed, because %s runs an older release, or denies DW.ONCE or "
             "DW.REPLAYED to this user",

@@ -2,7 +2,7 @@
  *
  * A run has an id. Each write that must not happen twice carries an idempotency token that is derived from the id, the
  * key and the element, so a run that continues with the same id sends the same tokens. The token does not depend on the
- * write's position, because an erasure may remove commits from the file in between. All progress is thus stored in the
+ * write's position, because an erasure may remove changes from the file in between. All progress is thus stored in the
  * cluster, and a failover loses it together with the writes. */
 #ifndef DW_CLI_WAL_REPLAY_RUN_H
 #define DW_CLI_WAL_REPLAY_RUN_H
@@ -15,23 +15,15 @@ struct replay_run {
   char id[40]; /* empty if the writes carry no tokens */
   uint64_t began_ms;
   struct hash128 seed;
-  bool lost_commits; /* an erasure has removed commits from the plan since the run began */
 };
 
 /* What a token records. */
-enum replay_fact {
-  RUN_BEGAN,
-  RUN_HAD_COMMITS,
-  KEY_WAS_MISSING,
-  ELEMENT_WRITTEN,
-  KEY_FINISHED,
-  KEY_BEGUN,
-  KEY_HAD_PLAN
-};
+enum replay_fact { RUN_BEGAN, RUN_MAY_RECORD, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED, KEY_BEGUN, KEY_HAD_PLAN };
 
 /* Begins a run in a zeroed struct, or finds the one in options->resume. Leaves the id of a new run empty, and prints a
- * warning, if the primary is too old or denies the commands. */
-int replay_run_open(struct replay_run *, const char *address, const char *file, uint64_t kept_commits,
+ * warning, if the primary is too old or denies the commands. Fails instead if the replay `records_tokens` of clients
+ * and may not. */
+int replay_run_open(struct replay_run *, const char *address, const char *file, bool records_tokens,
                     const struct replay_options *);
 dw_token replay_run_token(const struct replay_run *, enum replay_fact, uint8_t ns, struct slice key,
                           struct slice element);

@@ -9,6 +9,7 @@
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/format/features.h"
+#include "engine/format/format_key.h"
 #include "engine/role/diverged.h"
 #include "engine/txn/counter.h"
 #include "engine/txn/reservations.h"
@@ -21,11 +22,11 @@ typedef unsigned long long ull;
 struct walk {
   struct replay_tokens *names;
   size_t name;
-  size_t erased;         /* offset of the next LSN in names->erased */
+  dw_lsn lsn;            /* of the current commit */
   uint64_t tag, ordinal; /* tag: the prefix of values that have a header */
   uint64_t wall_ms;      /* of the current block */
   struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
-  struct buf scratch;
+  struct buf scratch, stripped;
   struct buf staged; /* the puts of elements that were logged ahead of their keys */
   struct buf sums;   /* the increments of one commit, in operation order */
   size_t sum;        /* index of the next increment */
@@ -82,8 +83,13 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
 }
 
 static int walk_change(struct walk *w, const struct change *c) {
-  struct replay_step s = {c->op,      sum_of(w, &c->op), c->head.type ? c : NULL, c->head.deadline_ms,
-                          w->wall_ms, w->linked};
+  struct replay_step s = {c->op,
+                          sum_of(w, &c->op),
+                          c->head.type ? c : NULL,
+                          c->head.deadline_ms,
+                          w->wall_ms,
+                          w->linked,
+                          !w->tag || w->lsn < w->names->upgrade_lsn};
   if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
   w->gave_back = s.sum != NULL;
   s.op.val = c->value.data;
@@ -185,15 +191,13 @@ static bool was_merged(struct walk *w, const struct wal_commit *c) {
   return false;
 }
 
-static bool take_erased(struct walk *w, dw_lsn lsn) {
-  const struct buf *list = &w->names->erased;
-  const bool erased = w->erased < list->len && memcmp(list->data + w->erased, &lsn, sizeof lsn) == 0;
-  if (erased) w->erased += sizeof lsn;
-  return erased;
+/* The commit that enables a feature writes the format record too, but has more operations. */
+static bool upgrades_format(const struct wal_commit *c) {
+  struct wal_op op;
+  return c->op_count == 1 && body_next_op(c->body, c->body_bytes, &(size_t){0}, &op) == DW_OK && format_key_is(&op);
 }
 
 static int walk_block(struct walk *w, const struct wal_block *b) {
-  dw_lsn lsn = b->h.first_lsn;
   bool walked;
   const uint8_t *raw;
   size_t n, off = 0;
@@ -202,10 +206,11 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   int rc = wal_block_raw(b, &w->scratch, &raw, &n);
   if (rc == DW_OK) rc = features_readable(block_features_known(), b->h.flags, "a saved commit");
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
-  while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
-    if (!w->names->whole) print_ranges(lsn, &c);
-    const bool erased = take_erased(w, lsn);
-    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || erased || cli_swept(&c) || was_merged(w, &c)) continue;
+  for (w->lsn = b->h.first_lsn; rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; w->lsn++) {
+    if (!w->names->whole) print_ranges(w->lsn, &c);
+    if (upgrades_format(&c)) w->names->upgrade_lsn = w->lsn;
+    if ((rc = look_at_name(w, w->lsn, &c, &walked)) || !walked || cli_swept(&c)) continue;
+    if ((rc = replay_strip_erased(w->names->erased, w->lsn, w->tag, &c, &w->stripped)) || was_merged(w, &c)) continue;
     const struct store_body body = {c.body, c.body_bytes, c.op_count};
     struct v2_bodies made;
     rc = find_sums(w, &c);
@@ -230,6 +235,7 @@ int replay_walk(const char *path, struct replay_tokens *names, replay_step_fn fn
   }
   v2_keys_free(&w.keys);
   buf_free(&w.scratch);
+  buf_free(&w.stripped);
   buf_free(&w.sums);
   buf_free(&w.staged);
   diverged_close(f);

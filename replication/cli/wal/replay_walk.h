@@ -4,6 +4,7 @@
 
 #include "engine/collections/changes.h"
 #include "engine/txn/token_internal.h"
+#include "replication/cli/wal/replay_erased.h"
 
 /* The increment that produced a put's value. */
 struct replay_sum {
@@ -17,7 +18,8 @@ struct replay_step {
   const struct replay_sum *sum;    /* NULL if the operation sets an absolute value */
   const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
   uint64_t deadline_ms, wall_ms;
-  bool linked; /* its commit changes linked keys */
+  bool linked;      /* its commit changes linked keys */
+  bool in_format_1; /* so an increment has no `sum` */
 };
 typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_step *);
 
@@ -31,13 +33,14 @@ struct replay_token {
 struct replay_tokens {
   struct replay_token *list;
   size_t n, cap;
-  bool whole;        /* pass 0 has finished */
-  struct buf erased; /* the LSNs of the commits that later passes leave out (replay_erased.h) */
+  bool whole;                           /* pass 0 has finished */
+  dw_lsn upgrade_lsn;                   /* of the upgrade to format 2, if the file has it */
+  const struct replay_erasures *erased; /* what later passes leave out */
 };
 
 /* While tokens->whole is false, only collects the file's tokens and prints its range deletes; `fn` may be NULL. After
  * that, calls `fn` for each operation that is to be replayed, with the same ordinals each time. The caller frees
- * tokens->list and tokens->erased. */
+ * tokens->list. */
 int replay_walk(const char *path, struct replay_tokens *tokens, replay_step_fn fn, void *arg);
 
 #endif

@@ -282,6 +282,7 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
     const bool swept = cli_swept(&c);
     const struct data_age age = d->diverged ? erasure_age_of_diverged(d->diverged, h) : (struct data_age){.lsn = lsn};
     while ((rc = changes_next(&reader, &change)) == DW_OK) {
+      const bool is_increment = added_walk_has(&sums, change.index, &added);
       bool erased;
       if ((rc = is_erased(d, &change, age, &erased))) return rc;
       printf("  %llu ", (unsigned long long)lsn);
@@ -291,7 +292,7 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
       }
       (change.head.type ? print_collection : print_op)(&change, d->values);
       cli_print_deadline(change.head.deadline_ms);
-      if (added_walk_has(&sums, change.index, &added)) printf(" (%+lld)", (long long)added);
+      if (is_increment) printf(" (%+lld)", (long long)added);
       if (d->who) print_writer(d->who, write_user_of_commit(&c));
       puts(swept && change.kind != CHANGE_INTERNAL ? " (expired or evicted)" : "");
       if (change.head.type) print_elements(&change, d->values);

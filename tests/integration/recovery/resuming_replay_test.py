@@ -19,8 +19,8 @@ HALFWAY = b"job 0600"
 
 def write(node):
     node.pipeline("SET string old", *(f"INCRBY {key} 2" for key in COUNTERS), "HINCRBY hash field 5", "XADD stream * f v")
-    node.pipeline(("MULTI",), ("RPUSH", "jobs", "erased job"), ("SET", "customer", 1), ("EXEC",))
-    node.pipeline(*(("RPUSH", "jobs", job) for job in JOBS), "INCRBY last 7")
+    node.pipeline(("MULTI",), ("RPUSH", "jobs", "erased job"), ("SET", "customer", 1), ("INCRBY", "last", 3), ("EXEC",))
+    node.pipeline(*(("RPUSH", "jobs", job) for job in JOBS), "INCRBY last 4")
 
 
 def assert_written_once(node):
@@ -56,34 +56,37 @@ def a_resumed_replay_writes_everything_once(old, new):
 
 
 def an_erasure_in_between_moves_no_element(old, new):
-    """The erasure removes the commit with the list's first element from the plan."""
+    """The erased key shares a transaction with a key that is written, and with one that is not yet."""
     file = shutil.copy(diverge(old, new, write), "copy.blocks")
     said = interrupt(new, file)
     await_("the erasure", lambda: tool("erase", new.resp, "customer").returncode == 0)
-    says(resume(new, file, said, code=1), "1 commits were skipped", "may have written some of their other keys")
+    says(resume(new, file, said), "1 commits name erased keys")
     assert_written_once(new)
     assert new.call("GET", "customer") is None
 
 
-def a_transaction_that_the_purge_has_removed_is_reported(old, new):
+def a_purge_in_between_leaves_no_transaction_half_applied(old, new):
     """The purge also removes the stored replies of the interrupted replay, once they are a minute old."""
     file = diverge(old, new, write)
     said = interrupt(new, file)
     new.stop().env = faked_clock(FAKETIME="+1h")
     new.start()
     await_("the erasure", lambda: tool("erase", new.resp, "customer", "--wait").returncode == 0)
-    says(resume(new, file, said, code=1), "may have written some of their other keys")
+    resume(new, file, said)
     assert_written_once(new)
 
 
-def an_erasure_does_not_turn_a_written_value_into_an_addition(old, new):
+def a_revoked_token_does_not_turn_a_written_value_into_an_addition(old, new):
+    tokens = []
+
     def write_with_reset(node):
-        node.pipeline("RPUSH q a", "HINCRBY h f 1", "MULTI", "SET customer 1", "SET n 10", "DEL q", "HSET h f 10", "EXEC")
+        tokens.append(node.call("DW.TOKEN"))
+        node.pipeline("RPUSH q a", "HINCRBY h f 1", "MULTI", "SET n 10", "DEL q", "HSET h f 10", ("DW.ONCE", *tokens, "EXEC"))
         node.pipeline("INCRBY n 5", "RPUSH q b c", "HINCRBY h f 5", *(("RPUSH", "jobs", job) for job in JOBS))
 
     file = shutil.copy(diverge(old, new, write_with_reset), "copy.blocks")
     said = interrupt(new, file)
-    await_("the erasure", lambda: tool("erase", new.resp, "customer").returncode == 0)
+    assert new.call("DW.OUTCOME", *tokens) is None
     for _ in range(2):
         says(resume(new, file, said, code=1), '"n": cannot replay', '"q": cannot replay', '"h": cannot replay', "3 keys or elements")
         assert new.pipeline("GET n", "LRANGE q 0 -1", "HGET h f", "LRANGE jobs 0 -1") == ["15", ["b", "c"], "15", JOBS]
@@ -138,17 +141,24 @@ def a_user_without_tokens_is_told_whether_to_run_it_again(old, new):
     says(interrupt(new, file, *options, env=env), "Do not run it again", 'not written: "last"')
 
 
-def a_replay_that_only_lacks_its_tokens_must_not_run_again(old, new):
-    """A second replay would skip the writes with recorded tokens, and put the older value back."""
-    file = diverge(old, new, lambda node: node.pipeline("SET key older", ("DW.ONCE", node.call("DW.TOKEN"), "SET", "key", "newer")))
+def a_replay_without_an_id_leaves_no_token_unrecorded(old, new):
+    token = old.start("--node-id", 1).call("DW.TOKEN")
+    file = diverge(old.stop(), new, lambda node: node.call("DW.ONCE", token, "INCRBY", "balance", 5))
     add_user(new, "root")
-    add_user(new, "limited", "~*", "+@all", "-dw.replayed")
-    said = dabbawal("diverged", "replay", file, "--to", new.resp, "--user", "limited", env={"DABBAWAL_PASSWORD": PASSWORD}, code=2)
+    add_user(new, "denied", "~*", "+@all", "-dw.replayed")
+    add_user(new, "limited", "~*", "+@all", "-dw.once")
+    env = {"DABBAWAL_PASSWORD": PASSWORD}
+    says(dabbawal("diverged", "replay", file, "--to", new.resp, "--user", "denied", env=env, code=2), "nothing was written")
+    said = interrupt(new, file, "--user", "limited", before=b"DW.REPLAYED\r\n$16\r\n" + uuid.UUID(token).bytes, env=env)
     says(said, "do not run the replay again")
+    with new.connect(login=("root", PASSWORD)) as client:
+        assert client.pipeline(*re.findall(r"^DW.REPLAYED \S+$", said, re.M)) == [1]
+        says(client.ask("DW.ONCE", token, "INCRBY", "balance", 5), "DONE")
+        assert client.call("GET", "balance") == "5"
 
 
-play(a_transaction_that_the_purge_has_removed_is_reported, a_rejected_write_fails_the_resumed_replay,
-     a_replay_that_only_lacks_its_tokens_must_not_run_again, an_erasure_does_not_turn_a_written_value_into_an_addition,
+play(a_purge_in_between_leaves_no_transaction_half_applied, a_rejected_write_fails_the_resumed_replay,
+     a_replay_without_an_id_leaves_no_token_unrecorded, a_revoked_token_does_not_turn_a_written_value_into_an_addition,
      a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
      a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again,
      a_replay_works_after_the_clock_was_set_back)

@@ -118,12 +118,11 @@ static void note_kept(void *arg, uint32_t value) {
   ((struct rewrite *)arg)->kept.data[value] = true;
 }
 
-static bool may_be_erased(const struct world *w, const struct wreq *q) {
+static bool may_be_erased(const struct world *w, const struct wreq *q, unsigned key) {
   for (const struct sim_erasure *x = w->erasures->all; x; x = x->next)
-    for (unsigned i = 0; x->rec && i < q->ops; i++)
-      if (erasure_covers(x, q->op[i].key) &&
-          !(model_before(w, x->rec, q->rec) && q->rec->wall_ns > x->rec->wall_ns + MS))
-        return true;
+    if (x->rec && erasure_covers(x, key) &&
+        !(model_before(w, x->rec, q->rec) && q->rec->wall_ns > x->rec->wall_ns + MS))
+      return true;
   return false;
 }
 
@@ -131,7 +130,7 @@ static void check_kept(void *arg, uint32_t value) {
   struct rewrite *r = arg;
   unsigned key;
   const struct wreq *q = r->kept.data[value] ? NULL : writer_of(r->n->w, value, &key);
-  if (q && !may_be_erased(r->n->w, q))
+  if (q && !may_be_erased(r->n->w, q, key))
     world_violation(r->n->w, r->n, "an erasure spares other data", "write %u is removed from %s", q->id, r->name);
 }
 

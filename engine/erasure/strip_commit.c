@@ -1,0 +1,105 @@
+/* See erasure_strip_commit in interface/filter.h. Each removed operation leaves a placeholder, because the commit's
+ * extension refers to operations by their number, and a reader groups them by their order. */
+#include <string.h>
+
+#include "engine/collections/changes.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/commit/log_step.h"
+#include "engine/erasure/interface/filter.h"
+#include "engine/erasure/internal.h"
+#include "engine/txn/token_internal.h"
+
+/* The delete of a key that never exists. No operation is shorter, so a commit cannot outgrow its limit. */
+static const uint8_t PLACEHOLDER[] = {OP_DELETE, 2, NS_ERASURES, 'x'};
+
+struct stripping {
+  erasure_key_test *is_erased;
+  void *arg;
+  bool named, erased; /* the current operation names a user's key, and an erased one */
+  bool keeps_key;
+  dw_batch out;
+  struct added_walk increments;
+  struct buf kept_increments;
+};
+
+static int test_key(void *arg, struct slice key) {
+  struct stripping *s = arg;
+  s->named = true;
+  return s->erased ? DW_OK : s->is_erased(s->arg, key, &s->erased);
+}
+
+static bool is_element_of(const struct change *c, const struct wal_op *op) {
+  const struct collection *m = &c->metadata;
+  return c->head.type && m->large && op->klen > m->id_n && memcmp(op->key + 1, m->id, m->id_n) == 0;
+}
+
+/* A system record that names no key may hold anyone's data. Tokens stay, so that a write is not replayed twice. */
+static int judge(struct stripping *s, const struct change *c, const struct wal_op *op, bool *keeps) {
+  const uint8_t ns = op->key[0];
+  s->named = s->erased = false;
+  const int rc = erasure_each_key_of_op(ns == NS_ELEMENTS && is_element_of(c, op) ? &c->op : op, test_key, s);
+  *keeps = s->named ? !s->erased : ns == NS_TOKENS || ns == NS_OWNERS || !erasure_ns_holds_user_data(ns);
+  s->keeps_key |= s->named && !s->erased;
+  return rc;
+}
+
+static int add_op(struct stripping *s, const struct change *c, const struct wal_op *op, struct slice bytes) {
+  struct buf *body = &s->out.body;
+  struct wal_added increment = {.op = s->out.ops++};
+  const bool is_increment = added_walk_has(&s->increments, increment.op, &increment.delta);
+  uint8_t encoded[WAL_ADDED_BYTES];
+  bool keeps;
+  int rc = judge(s, c, op, &keeps);
+  if (rc || !keeps) return rc ? rc : buf_append(body, PLACEHOLDER, sizeof PLACEHOLDER);
+  if ((rc = buf_append(body, bytes.data, bytes.n))) return rc;
+  if (op->key[0] == NS_TOKENS) token_clear_results(body->data + body->len - op->vlen, op->vlen);
+  return is_increment ? buf_append(&s->kept_increments, encoded, added_put(encoded, &increment)) : DW_OK;
+}
+
+/* Nothing is kept of a commit that cannot be decoded. */
+static int add_ops(struct stripping *s, const struct wal_commit *commit, uint64_t tag) {
+  struct change_reader reader = changes_begin(tag, commit->body, commit->body_bytes);
+  struct change c;
+  struct wal_op op;
+  int rc = DW_OK;
+  size_t at = 0;
+  while (rc == DW_OK && changes_next(&reader, &c) == DW_OK)
+    for (size_t start = at; rc == DW_OK && body_next_op(commit->body, reader.at, &at, &op) == DW_OK; start = at)
+      rc = add_op(s, &c, &op, (struct slice){commit->body + start, at - start});
+  s->keeps_key &= at == commit->body_bytes;
+  return rc;
+}
+
+static int add_extension(struct stripping *s, const struct wal_commit *commit) {
+  const struct buf *increments = &s->kept_increments;
+  struct wal_ext item;
+  int rc = increments->len ? batch_extend(&s->out, EXT_ADDED, increments->data, increments->len) : DW_OK;
+  for (size_t at = 0; rc == DW_OK && commit->ext && commit_next_ext(commit, &at, &item) == DW_OK;)
+    if (item.type == EXT_USER || item.type == EXT_SWEPT) rc = batch_extend(&s->out, item.type, item.val, item.n);
+  return rc;
+}
+
+static int append_commit(struct buf *out, const uint8_t *body, size_t n, uint32_t ext_bytes, uint32_t ops) {
+  const struct write_request r = {.body = body, .body_bytes = (uint32_t)n, .ext_bytes = ext_bytes, .ops = ops};
+  const int rc = buf_reserve(out, COMMIT_HEAD_BYTES + n);
+  if (rc == DW_OK) out->len = (size_t)(log_put_commit(out->data + out->len, &r) - out->data);
+  return rc;
+}
+
+int erasure_append_empty_commit(struct buf *out) {
+  return append_commit(out, PLACEHOLDER, sizeof PLACEHOLDER, 0, 1);
+}
+
+int erasure_strip_commit(const struct wal_commit *commit, uint64_t tag, erasure_key_test *is_erased, void *arg,
+                         struct buf *out) {
+  struct stripping s = {.is_erased = is_erased, .arg = arg};
+  added_walk_begin(&s.increments, commit);
+  int rc = add_ops(&s, commit, tag);
+  if (rc == DW_OK) rc = add_extension(&s, commit);
+  if (rc == DW_OK)
+    rc = s.keeps_key ? append_commit(out, s.out.body.data, s.out.body.len, s.out.ext_bytes, s.out.ops)
+                     : erasure_append_empty_commit(out);
+  buf_free(&s.out.body);
+  buf_free(&s.kept_increments);
+  return rc;
+}

@@ -1,0 +1,83 @@
+"""Tests that `diverged replay` loses no write of either primary.   usage: lossless_replay_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
+
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, tool
+from processes import await_
+from replays import diverge, relay_to
+from scenes import play, says
+
+SECRET, AMOUNT = "secret-value", 987654321
+
+
+def replay(file, target, *options):
+    return dabbawal("diverged", "replay", file, "--to", target, *options)
+
+
+def counters_of_format_1_are_not_overwritten(old, new):
+    """The file's last write upgrades the format, so its header does not tell the format of the others."""
+    old.start("--node-id", 1).pipeline("SET both 10", "SET one 10")
+    file = diverge(old.stop(), new, lambda node: node.pipeline("INCRBY both 5", "INCRBY one 5", "SET text old", "SET lease 1 EX 9999"))
+    new.pipeline("INCRBY both 3", "SET text 1")
+    new.restart()
+    with relay_to(new, b"never sent", None, unknown=b"DW.FEED") as address:
+        says(replay(file, address, "--dry-run"), "warning: the change feed", "2 counters were skipped")
+    says(replay(file, new.resp), "the file has 15 and the primary has 13", "1 counters were skipped")
+    assert new.call("MGET", "both", "one", "text") == ["13", "15", "old"]
+    replay(file, new.resp, "--overwrite-counters")
+    assert new.call("GET", "both") == "15"
+
+
+def counters_that_are_logged_whole_are_not_overwritten(old, new):
+    def write(node):
+        for command in ("INCR limit", "EXPIRE limit 9999", "EXPIRE touched 9999", "INCRBYFLOAT price 0.5", "SET plain 7",
+                        "SET reset 0", "INCR reset", "INCR quiet", "EXPIRE quiet 9999"):
+            node.pipeline(command)
+
+    keys = ("limit", "touched", "price", "plain", "reset", "quiet")
+    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", *(f"SET {key} 10" for key in keys))
+    file = diverge(old.stop(), new, write)
+    new.pipeline(*(f"INCRBY {key} 3" for key in keys[:-1]), "SELECT 1", "INCR quiet")
+    says(replay(file, new.resp), "3 counters were skipped")
+    assert new.call("MGET", *keys) == ["13", "13", "13", "7", "1", "11"]
+
+
+def write_mixed_transaction(node):
+    def fields(value):
+        return [word for i in range(100) for word in (f"{value}{i}", value)]
+
+    node.call("HSET", "draft", *fields("draft"))
+    node.pipeline("MULTI", f"INCRBY gone:balance {AMOUNT}", "INCRBY shop 5", f"SET gone:name {SECRET} EX 9999", "GET gone:name",
+                  ("HSET", "gone:large", *fields(SECRET)), ("HSET", "large", *fields("kept")), f"RPUSH gone:list {SECRET}",
+                  "RPUSH orders 1", "RENAME draft gone:final", "SADD gone:set member", "RENAME gone:set set", "DEL shared",
+                  ("DW.ONCE", token := node.call("DW.TOKEN"), "EXEC"))
+    return token
+
+
+def replay_after_erasure(old, new, uses_copy):
+    tokens = []
+    file = diverge(old, new, lambda node: tokens.append(write_mixed_transaction(node)))
+    shutil.copy(file, "before.blocks")
+    new.call("INCRBY", "shop", 100)
+    await_("the erasure", lambda: tool("erase", new.resp, "--prefix", "gone:", "--wait").returncode == 0)
+    shown = dabbawal("diverged", "show", shutil.copy(file, "after.blocks"), "--values")
+    assert not any(text in shown for text in (SECRET, str(AMOUNT), "gone:")), shown
+    replay("before.blocks" if uses_copy else file, new.resp)
+    assert sorted(new.call("KEYS", "*")) == ["large", "orders", "rejoined", "set", "shop"]
+    assert new.pipeline("GET shop", "HLEN large", "LRANGE orders 0 -1", "SMEMBERS set") == ["105", 100, ["1"], ["member"]]
+    assert new.call("DW.OUTCOME", *tokens)
+
+
+def a_purge_keeps_the_other_keys_of_a_transaction(old, new):
+    replay_after_erasure(old, new, uses_copy=False)
+
+
+def the_replay_of_a_copy_writes_the_other_keys_of_a_transaction(old, new):
+    replay_after_erasure(old, new, uses_copy=True)
+
+
+play(counters_of_format_1_are_not_overwritten, counters_that_are_logged_whole_are_not_overwritten,
+     a_purge_keeps_the_other_keys_of_a_transaction, the_replay_of_a_copy_writes_the_other_keys_of_a_transaction)
