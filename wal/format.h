@@ -266,7 +266,8 @@ enum {
   EXT_ORIGIN = 4, /* another cluster's id, and the time of the write there */
   EXT_ADDED = 5,  /* puts that are sums: struct wal_added, one after the other */
   EXT_SWEPT = 6,  /* no client asked for these deletes, the keys had expired or were evicted: engine/expiry/swept.h */
-  EXT_LAST = EXT_SWEPT
+  EXT_LAST = EXT_SWEPT,
+  EXT_DERIVED = 8 /* empty: a number was computed from a stored value, without an entry in EXT_ADDED */
 };
 struct wal_ext {
   uint8_t type; /* without EXT_MUST */

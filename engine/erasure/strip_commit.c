@@ -7,10 +7,16 @@
 #include "engine/commit/log_step.h"
 #include "engine/erasure/interface/filter.h"
 #include "engine/erasure/internal.h"
+#include "engine/prepared/record.h"
 #include "engine/txn/token_internal.h"
 
 /* The delete of a key that never exists. No operation is shorter, so a commit cannot outgrow its limit. */
 static const uint8_t PLACEHOLDER[] = {OP_DELETE, 2, NS_ERASURES, 'x'};
+static const uint8_t LOST_RENAME[] = {OP_DELETE, 2, NS_ERASURES, 'r'};
+
+bool erasure_marks_lost_rename(const struct wal_op *op) {
+  return op->klen == 2 && memcmp(op->key, LOST_RENAME + 2, 2) == 0;
+}
 
 struct stripping {
   erasure_key_test *is_erased;
@@ -49,8 +55,13 @@ static int add_op(struct stripping *s, const struct change *c, const struct wal_
   const bool is_increment = added_walk_has(&s->increments, increment.op, &increment.delta);
   uint8_t encoded[WAL_ADDED_BYTES];
   bool keeps;
+  if (prepared_writes_id(op)) { /* a replay needs the id */
+    s->keeps_key = true;
+    return batch_add_record(body, &(struct batch_record){op->type, NS_PREPARED, op->key + 1, .klen = op->klen - 1});
+  }
+  const bool renames = op->key == c->op.key && c->head.type && c->old_ns && !c->whole;
   int rc = judge(s, c, op, &keeps);
-  if (rc || !keeps) return rc ? rc : buf_append(body, PLACEHOLDER, sizeof PLACEHOLDER);
+  if (rc || !keeps) return rc ? rc : buf_append(body, renames ? LOST_RENAME : PLACEHOLDER, sizeof PLACEHOLDER);
   if ((rc = buf_append(body, bytes.data, bytes.n))) return rc;
   if (op->key[0] == NS_TOKENS) token_clear_results(body->data + body->len - op->vlen, op->vlen);
   return is_increment ? buf_append(&s->kept_increments, encoded, added_put(encoded, &increment)) : DW_OK;
@@ -75,7 +86,8 @@ static int add_extension(struct stripping *s, const struct wal_commit *commit) {
   struct wal_ext item;
   int rc = increments->len ? batch_extend(&s->out, EXT_ADDED, increments->data, increments->len) : DW_OK;
   for (size_t at = 0; rc == DW_OK && commit->ext && commit_next_ext(commit, &at, &item) == DW_OK;)
-    if (item.type == EXT_USER || item.type == EXT_SWEPT) rc = batch_extend(&s->out, item.type, item.val, item.n);
+    if (item.type == EXT_USER || item.type == EXT_SWEPT || item.type == EXT_DERIVED)
+      rc = batch_extend(&s->out, item.type, item.val, item.n);
   return rc;
 }
 

@@ -19,6 +19,11 @@ struct prepared_key {
   uint8_t bytes[1 + sizeof(dw_token)];
 };
 struct prepared_key prepared_key(enum prepared_kind, const dw_token *id);
+/* Returns the transaction's id if the operation stores or deletes its writes, and otherwise NULL. */
+static inline const uint8_t *prepared_writes_id(const struct wal_op *op) {
+  return op->key[0] == NS_PREPARED && op->klen == 2 + sizeof(dw_token) && op->key[1] == KIND_WRITES ? op->key + 2
+                                                                                                    : NULL;
+}
 
 /* The slices point into the stored value. An outcome has only the first three fields. */
 struct prepared_record {

@@ -92,4 +92,8 @@ typedef int erasure_key_test(void *arg, struct slice key, bool *erased);
 int erasure_strip_commit(const struct wal_commit *, uint64_t tag, erasure_key_test *is_erased, void *arg,
                          struct buf *out);
 
+/* Returns true if the operation stands for the rename of a large collection to an erased key. The next operation
+ * deletes its old key. */
+bool erasure_marks_lost_rename(const struct wal_op *);
+
 #endif

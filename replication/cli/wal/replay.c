@@ -318,6 +318,21 @@ static int ask_to_write(struct replay *r, struct group_op *op, bool once, size_t
   return rc ? rc : queue_write(r, op, false, once ? key_of(r, op) : (struct slice){0});
 }
 
+/* It needs no token, because a second replay finds the key changed. */
+static int correct_counter(struct replay *r, struct group_op *op) {
+  const void *key = key_of(r, op).data;
+  const char *expiry = op->deadline_ms ? "PEXPIREAT" : "PERSIST";
+  char by[24], until[24];
+  snprintf(by, sizeof by, "%" PRId64, op->difference);
+  snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
+  int rc = select_database(r, op->ns);
+  if (rc == DW_OK)
+    rc = ask_to_write(r, op, false, 3, (const void *[]){"INCRBY", key, by}, (size_t[]){6, op->klen, strlen(by)});
+  if (rc || !(op->deadline_ms || op->deadline_there_ms)) return rc;
+  return ask_to_write(r, op, false, op->deadline_ms ? 3 : 2, (const void *[]){expiry, key, until},
+                      (size_t[]){strlen(expiry), op->klen, strlen(until)});
+}
+
 /* An existing counter keeps its own expiry time. */
 static int write_again(struct replay *r, struct group_op *op) {
   char until[24];
@@ -392,7 +407,7 @@ static int record(struct replay *r, struct token_group *tokens) {
 static int write_group(struct replay *r) {
   int rc = DW_OK;
   for (struct group_op *op = r->op; rc == DW_OK && op < r->op + r->n; op++) {
-    if (op->write) rc = (op->collection ? write_collection : write_again)(r, op);
+    if (op->write) rc = (op->collection ? write_collection : op->corrects ? correct_counter : write_again)(r, op);
     op->all_sent = rc == DW_OK;
   }
   if (rc || (rc = await(r))) return rc;

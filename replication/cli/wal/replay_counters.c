@@ -19,7 +19,7 @@ enum number_kind replay_number_kind(struct slice value) {
     if (value.data[i] != '.' && (value.data[i] < '0' || value.data[i] > '9')) return NOT_A_NUMBER;
     ++*(value.data[i] == '.' ? &points : &digits);
   }
-  return digits && points == 1 ? DECIMAL_FRACTION : NOT_A_NUMBER;
+  return digits && points <= 1 ? OTHER_NUMBER : NOT_A_NUMBER;
 }
 
 struct hashed_key {
@@ -82,9 +82,10 @@ static int read_changes(struct replay_counters *x) {
 }
 
 void replay_counters_catch_up(struct replay_counters *x) {
-  if (!x->unchanged || read_changes(x) == DW_OK) return;
+  const int rc = x->unchanged ? read_changes(x) : DW_OK;
+  if (rc == DW_OK) return;
   cli_wrong("diverged replay", "warning: the change feed of %s does not show which counters it has changed: %s",
-            x->address, dw_last_error());
+            x->address, rc == DW_STALE ? "it no longer has all changes since the logs diverged" : dw_last_error());
   replay_counters_free(x);
 }
 

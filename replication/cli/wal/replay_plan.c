@@ -14,7 +14,7 @@ struct replay_entry {
   bool collection;
   int64_t delta;
   bool linked_increment;
-  bool is_number, may_count;
+  bool is_number, may_count, renamed_away;
 };
 
 static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -31,7 +31,7 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
   const enum number_kind number =
       op->type == OP_PUT ? replay_number_kind((struct slice){op->val, op->vlen}) : NOT_A_NUMBER;
-  const bool may_count = sum || number == DECIMAL_FRACTION || (number && (s->in_format_1 || s->deadline_ms));
+  const bool may_count = sum || number == OTHER_NUMBER || (number && (s->hides_increments || s->deadline_ms));
   const struct replay_entry entry = {x->keys.len,
                                      op->klen,
                                      ordinal,
@@ -41,7 +41,8 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
                                      counts ? sum->delta : 0,
                                      sum && s->linked,
                                      number != NOT_A_NUMBER,
-                                     may_count};
+                                     may_count,
+                                     s->renamed_away};
   rc = buf_append(&x->entries, &entry, sizeof entry);
   return rc ? rc : buf_append(&x->keys, op->key, op->klen);
 }
@@ -69,6 +70,7 @@ static int decide(struct replay_plan *x, const struct replay_entry *op, size_t n
     overwritten |= op[i].stands && !op[i].collection;
     sum += (uint64_t)op[i].delta;
   }
+  if (op[n - 1].renamed_away) return DW_OK; /* the new primary may have the only copy of its elements */
   x->adds |= !value || op[n - 1].collection;
   if (linked) {
     x->outcome[op[n - 1].ordinal] = (struct replay_outcome){.what = REPLAY_ADDED, .sum = (int64_t)sum, .linked = true};

@@ -87,6 +87,11 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
                   : !there;
   bool leave = !same && r->options->only_missing && (there || !put);
   if (!same && !leave && report_contested(r, op, reply)) return;
+  int64_t wanted, now;
+  op->corrects = op->may_count && reply->kind == '$' && !r->options->overwrite_counters &&
+                 counter_parse((const char *)val, op->vlen, &wanted) &&
+                 counter_parse((const char *)reply->text.data, reply->text.len, &now) &&
+                 !__builtin_sub_overflow(wanted, now, &op->difference);
   op->write = !same && !leave;
   const char *would = leave || !r->options->dry_run ? "" : "would be ", *action = leave ? "skipped"
                                                                                   : put ? "replaced"

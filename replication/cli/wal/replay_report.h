@@ -20,7 +20,9 @@ struct group_op {
   bool adds;              /* the value is an increment */
   bool linked;            /* a link may bring that increment back */
   bool may_count;         /* see replay_outcome */
-  size_t key, val;        /* offsets in replay_report.bytes */
+  bool corrects;          /* add `difference` instead of setting the value, so that a concurrent increment survives */
+  int64_t difference;
+  size_t key, val; /* offsets in replay_report.bytes */
   uint32_t klen, vlen;
   bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
   bool was_begun, had_same_plan;  /* the same; see plan_token */

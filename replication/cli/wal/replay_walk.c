@@ -10,7 +10,9 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/format/features.h"
 #include "engine/format/format_key.h"
+#include "engine/prepared/record.h"
 #include "engine/role/diverged.h"
+#include "engine/store/memory/treap.h"
 #include "engine/txn/counter.h"
 #include "engine/txn/reservations.h"
 #include "replication/cli/wal/wal.h"
@@ -27,11 +29,13 @@ struct walk {
   uint64_t wall_ms;      /* of the current block */
   struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
   struct buf scratch, stripped;
-  struct buf staged; /* the puts of elements that were logged ahead of their keys */
-  struct buf sums;   /* the increments of one commit, in operation order */
-  size_t sum;        /* index of the next increment */
-  bool gave_back;    /* the last put of this commit was an increment */
-  bool linked;       /* this commit has merge records */
+  struct buf staged;                   /* the puts of elements that were logged ahead of their keys */
+  struct buf sums;                     /* the increments of one commit, in operation order */
+  size_t sum;                          /* index of the next increment */
+  bool gave_back;                      /* the last put of this commit was an increment */
+  bool linked;                         /* this commit has merge records */
+  bool hides_increments, renamed_away; /* for the next step */
+  struct treap_node *prepared;         /* the ids of the transactions that the file prepares */
   replay_step_fn fn;
   void *arg;
 };
@@ -83,13 +87,9 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
 }
 
 static int walk_change(struct walk *w, const struct change *c) {
-  struct replay_step s = {c->op,
-                          sum_of(w, &c->op),
-                          c->head.type ? c : NULL,
-                          c->head.deadline_ms,
-                          w->wall_ms,
-                          w->linked,
-                          !w->tag || w->lsn < w->names->upgrade_lsn};
+  struct replay_step s = {c->op,      sum_of(w, &c->op), c->head.type ? c : NULL, c->head.deadline_ms,
+                          w->wall_ms, w->linked,         w->hides_increments,     w->renamed_away};
+  w->renamed_away = erasure_marks_lost_rename(&c->op);
   if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
   w->gave_back = s.sum != NULL;
   s.op.val = c->value.data;
@@ -157,12 +157,31 @@ static int add_name(struct replay_tokens *x, dw_lsn lsn, const uint8_t *token, b
   return DW_OK;
 }
 
-/* In pass 0, collects the commit's token. In later passes, sets *walked unless the new primary already has the
- * token. */
+/* Sets *id if the commit applies the writes of a prepared transaction. */
+static int find_transaction(struct walk *w, const struct wal_commit *c, const uint8_t **id) {
+  struct wal_op op;
+  bool writes = false;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    const uint8_t *found = prepared_writes_id(&op);
+    if (found && op.type == OP_PUT) return treap_put(&w->prepared, found, TOKEN_BYTES, "", 0);
+    writes |= ns_is_database(op.key[0]);
+    if (found && writes) *id = found;
+  }
+  return DW_OK;
+}
+
+/* A prepared transaction's id serves as its token. In pass 0, collects the commit's token. In later passes, sets
+ * *walked unless the new primary already has the token. */
 static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
   bool confirms;
-  const uint8_t *token = token_of(c, &confirms);
-  *walked = w->names->whole;
+  const uint8_t *token = token_of(c, &confirms), *transaction = NULL;
+  const int rc = find_transaction(w, c, &transaction);
+  const bool is_shared = transaction && !treap_find(w->prepared, transaction, TOKEN_BYTES);
+  *walked = w->names->whole && !is_shared;
+  if (is_shared && !w->names->whole)
+    printf("LSN %llu: skipped, this transaction was prepared before the file begins, so DW.COMMIT ends it\n", (ull)lsn);
+  if (rc || is_shared) return rc;
+  if (!token) token = transaction;
   if (!token) return DW_OK;
   if (!w->names->whole) return add_name(w->names, lsn, token, confirms);
   *walked = !w->names->list[w->name++].known;
@@ -209,10 +228,11 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   for (w->lsn = b->h.first_lsn; rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; w->lsn++) {
     if (!w->names->whole) print_ranges(w->lsn, &c);
     if (upgrades_format(&c)) w->names->upgrade_lsn = w->lsn;
-    if ((rc = look_at_name(w, w->lsn, &c, &walked)) || !walked || cli_swept(&c)) continue;
+    if ((rc = look_at_name(w, w->lsn, &c, &walked)) || !walked || cli_has_extension(&c, EXT_SWEPT)) continue;
     if ((rc = replay_strip_erased(w->names->erased, w->lsn, w->tag, &c, &w->stripped)) || was_merged(w, &c)) continue;
     const struct store_body body = {c.body, c.body_bytes, c.op_count};
     struct v2_bodies made;
+    w->hides_increments = !w->tag || w->lsn < w->names->upgrade_lsn || cli_has_extension(&c, EXT_DERIVED);
     rc = find_sums(w, &c);
     if (rc) break;
     rc = v2_resolve(&w->keys, &body, 1, 1, &made);
@@ -234,6 +254,7 @@ int replay_walk(const char *path, struct replay_tokens *names, replay_step_fn fn
     wal_block_unref(b);
   }
   v2_keys_free(&w.keys);
+  treap_unref(w.prepared);
   buf_free(&w.scratch);
   buf_free(&w.stripped);
   buf_free(&w.sums);

@@ -18,8 +18,9 @@ struct replay_step {
   const struct replay_sum *sum;    /* NULL if the operation sets an absolute value */
   const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
   uint64_t deadline_ms, wall_ms;
-  bool linked;      /* its commit changes linked keys */
-  bool in_format_1; /* so an increment has no `sum` */
+  bool linked;           /* its commit changes linked keys */
+  bool hides_increments; /* its commit may have increments without a `sum` */
+  bool renamed_away;     /* a delete: the collection got an erased name, and may have had other names after that */
 };
 typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_step *);
 

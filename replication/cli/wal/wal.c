@@ -169,10 +169,10 @@ void cli_print_deadline(uint64_t ms) {
   print_time(ms);
 }
 
-bool cli_swept(const struct wal_commit *c) {
+bool cli_has_extension(const struct wal_commit *c, uint8_t type) {
   struct wal_ext ext;
   for (size_t at = 0; commit_next_ext(c, &at, &ext) == DW_OK;)
-    if (ext.type == EXT_SWEPT) return true;
+    if (ext.type == type) return true;
   return false;
 }
 
@@ -279,7 +279,7 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
     int64_t added;
     if (lsn < d->from) continue;
     added_walk_begin(&sums, &c);
-    const bool swept = cli_swept(&c);
+    const bool swept = cli_has_extension(&c, EXT_SWEPT);
     const struct data_age age = d->diverged ? erasure_age_of_diverged(d->diverged, h) : (struct data_age){.lsn = lsn};
     while ((rc = changes_next(&reader, &change)) == DW_OK) {
       const bool is_increment = added_walk_has(&sums, change.index, &added);

@@ -11,7 +11,7 @@ int cli_dump_diverged(const struct diverged_header *, const struct wal_block *, 
 void cli_print_bytes(const uint8_t *, size_t n, bool whole); /* quoted, escaped; cut unless whole */
 void cli_print_database(uint8_t ns);   /* "(db 3) "; nothing for database 0 */
 void cli_print_deadline(uint64_t ms);  /* " until 2030-01-01T00:00:00.000Z"; nothing for 0 */
-bool cli_swept(const struct wal_commit *); /* the primary's own deletes, of what had expired or was evicted */
+bool cli_has_extension(const struct wal_commit *, uint8_t type);
 
 /* log: the log directory. ask: peers, NULL: nobody is asked. */
 int cli_wal_verify(const char *log, const char *ask);

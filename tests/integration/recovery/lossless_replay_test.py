@@ -3,6 +3,7 @@
 
 import shutil
 import sys
+import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import dabbawal, tool
@@ -33,16 +34,49 @@ def counters_of_format_1_are_not_overwritten(old, new):
 
 def counters_that_are_logged_whole_are_not_overwritten(old, new):
     def write(node):
-        for command in ("INCR limit", "EXPIRE limit 9999", "EXPIRE touched 9999", "INCRBYFLOAT price 0.5", "SET plain 7",
+        for command in ("INCR limit", "EXPIRE limit 9999", "EXPIRE touched 9999", "INCRBYFLOAT price 0.5", "INCRBYFLOAT whole 1", "PERSIST kept", "SET plain 7",
                         "SET reset 0", "INCR reset", "INCR quiet", "EXPIRE quiet 9999"):
             node.pipeline(command)
 
-    keys = ("limit", "touched", "price", "plain", "reset", "quiet")
-    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", *(f"SET {key} 10" for key in keys))
+    keys = ("limit", "touched", "price", "whole", "kept", "plain", "reset", "quiet")
+    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", *(f"SET {key} 10" for key in keys), "EXPIRE kept 9999")
     file = diverge(old.stop(), new, write)
     new.pipeline(*(f"INCRBY {key} 3" for key in keys[:-1]), "SELECT 1", "INCR quiet")
-    says(replay(file, new.resp), "3 counters were skipped")
-    assert new.call("MGET", *keys) == ["13", "13", "13", "7", "1", "11"]
+    with relay_to(new, b"DW.UNLESSERASED", lambda: new.call("INCRBY", "quiet", 100)) as address:
+        says(replay(file, address), "5 counters were skipped")
+    assert new.call("MGET", *keys) == ["13"] * 5 + ["7", "1", "111"] and new.call("TTL", "quiet") > 0
+
+
+def a_prepared_transaction_is_applied_once(old, new):
+    def prepare(node, name):
+        node.pipeline("MULTI", f"INCR {name}", f"SET gone:{name} {SECRET}", ("DW.PREPARE", ids[name], "ACCEPTRISK"))
+
+    def write(node):
+        for name, txn in ids.items():
+            if name != "before":
+                prepare(node, name)
+            node.call("DW.COMMIT", txn, "ACCEPTRISK")
+
+    old.start("--node-id", 1)
+    ids = {name: old.call("DW.TOKEN") for name in ("before", "aborted", "lost")}
+    ids["aborted"] = uuid.UUID(int=uuid.UUID(ids["aborted"]).int + (120_000 << 80))  # later than the forced promotion
+    prepare(old, "before")
+    file = diverge(old.stop(), new, write)
+    dabbawal("prepared", "resolve", new.resp, ids["before"], "commit", "--force")
+    new.call("DW.ABORT", ids["aborted"], "ACCEPTRISK")
+    await_("the erasure", lambda: tool("erase", new.resp, "--prefix", "gone:", "--wait").returncode == 0)
+    assert SECRET not in dabbawal("diverged", "show", shutil.copy(file, "after.blocks"), "--values")
+    for _ in range(2):
+        says(replay(file, new.resp), "prepared before the file begins")
+        assert new.call("MGET", *ids) == ["1", None, "1"]
+
+
+def a_collection_that_has_passed_through_an_erased_name_is_not_deleted(old, new):
+    old.start("--node-id", 1).call("SADD", "first", *range(100))
+    file = diverge(old.stop(), new, lambda node: node.pipeline("RENAME first gone", "RENAME gone last"))
+    await_("the erasure", lambda: tool("erase", new.resp, "gone", "--wait").returncode == 0)
+    says(replay(file, new.resp), '"last": cannot fully replay')
+    assert new.call("SCARD", "first") == 100
 
 
 def write_mixed_transaction(node):
@@ -79,5 +113,6 @@ def the_replay_of_a_copy_writes_the_other_keys_of_a_transaction(old, new):
     replay_after_erasure(old, new, uses_copy=True)
 
 
-play(counters_of_format_1_are_not_overwritten, counters_that_are_logged_whole_are_not_overwritten,
+play(a_prepared_transaction_is_applied_once, a_collection_that_has_passed_through_an_erased_name_is_not_deleted,
+     counters_of_format_1_are_not_overwritten, counters_that_are_logged_whole_are_not_overwritten,
      a_purge_keeps_the_other_keys_of_a_transaction, the_replay_of_a_copy_writes_the_other_keys_of_a_transaction)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "dabbawal_prepared.h"
 #include "engine/core/engine.h"
 #include "engine/txn/reservations.h"
 #include "replication/failover/status.h"
@@ -284,6 +285,8 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
   const int rc = (cmd->argc == 3 ? reservation_confirmed : engine_token_look)(c->s->e, &token, &lsn);
   if (rc == DW_OK)
     resp_int(&c->output.buf, (long long)lsn);
+  else if (rc == DW_NOT_FOUND && cmd->argc == 2 && dw_prepared_get(c->s->e, NULL, &token, &(dw_prepared){0}) == DW_OK)
+    resp_simple(&c->output.buf, "the primary has prepared or ended this transaction itself");
   else if (rc == DW_NOT_FOUND)
     resp_nil(&c->output.buf, c->proto);
   else if (rc == DW_CONFLICT)

@@ -225,6 +225,7 @@ int key_put(struct key_command *e, const uint8_t *key, size_t klen, const uint8_
 
 int key_put_modified(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                      uint64_t deadline_ms) {
+  e->derives_number |= vlen && val[vlen - 1] >= '0' && val[vlen - 1] <= '9';
   return put(e, &(struct overlay_entry){.key = key, val, klen, vlen, deadline_ms, .first_reserved = e->first_reserved},
              true);
 }
@@ -465,6 +466,8 @@ static int run_commands(struct job *j, struct key_command *e) {
   if (rc == DW_OK && sums.n) rc = counter_write_deltas(e->log, e->out, &sums);
   if (j->string_command && rc == DW_OK && e->log && e->out->ops && write_view_format(e->log) >= BATCH_NEWER_BLOCK)
     rc = batch_extend(e->out, EXT_STRING_COMMAND, &j->string_command, 1);
+  if (e->derives_number && rc == DW_OK && e->log && e->out->ops && e->out->tag)
+    rc = batch_extend(e->out, EXT_DERIVED, NULL, 0);
   e->sums = NULL;
   return rc;
 }
