@@ -93,6 +93,7 @@ static const struct {
     {BLOCK_FEATURE_TWO_PHASE_COMMIT, "two-phase-commit"},
     {BLOCK_FEATURE_STAGED_RESULTS, "staged-results"},
     {BLOCK_FEATURE_SPLIT_STRINGS, "split-strings"},
+    {BLOCK_FEATURE_REBUILT_COLLECTIONS, "rebuilt-collections"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

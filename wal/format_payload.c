@@ -56,14 +56,20 @@ static __attribute__((noinline)) int take_any_op(const uint8_t *body, size_t n, 
   return DW_OK;
 }
 
-/* Each operation is parsed about ten times on its way to the store. So the usual one has a path without calls: a put
- * whose key has a length of one byte, and whose value has one of at most two bytes. */
+/* Each operation is parsed about ten times on its way to the store. So the usual ones have a path without calls: the
+ * key has a length of one byte, and the value of a put has one of at most two bytes. */
 int body_next_op(const uint8_t *body, size_t n, size_t *off, struct wal_op *op) {
   const size_t at = *off, left = n - at;
   if (!left) return DW_NOT_FOUND;
   const uint8_t *p = body + at;
-  if (left < 2 || p[0] != OP_PUT || p[1] < 2 || p[1] >= 0x80 || left < p[1] + 4u) return take_any_op(body, n, off, op);
+  if (left < 2 || p[1] < 2 || p[1] >= 0x80 || left < p[1] + 4u) return take_any_op(body, n, off, op);
   const uint32_t klen = p[1];
+  if (p[0] != OP_PUT) {
+    if (p[0] != OP_DELETE) return take_any_op(body, n, off, op);
+    *op = (struct wal_op){.type = OP_DELETE, .key = p + 2, .klen = klen};
+    *off = at + 2 + klen;
+    return DW_OK;
+  }
   uint32_t head = klen + 3, vlen = p[head - 1];
   if (vlen >= 0x80) {
     if (!p[head] || p[head] >= 0x80) return take_any_op(body, n, off, op);

@@ -12,7 +12,7 @@
 #include "engine/expiry/ttl.h"
 #include "wal/base/status.h"
 
-enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2, FLAG_COUNTED = 4 /* see tree_counts.c */ };
+enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2, FLAG_COUNTED = 4 /* see tree_counts.c */, FLAG_REBUILT = 8 };
 
 #define METADATA_HEAD_BYTES (3 + (5 + COLLECTION_STATE_FIELDS) * VARINT64_BYTES)
 
@@ -48,6 +48,7 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
   if (c->type == VALUE_SPLIT && (!c->large || !c->count || !c->bytes || c->bytes > DW_MAX_VALUE_BYTES))
     return collection_damaged(c);
   c->complete = flags & FLAG_COMPLETE;
+  c->rebuilt = flags & FLAG_REBUILT;
   *value = in;
   if (!c->large) return DW_OK;
   if (c->type == VALUE_ZSET && !(flags & FLAG_COUNTED)) c->state[STATE_COUNTS_GENERATION]++;
@@ -102,18 +103,21 @@ static int assign_id(struct collection *c, dw_batch *out) {
   return put_owner(c, out);
 }
 
-/* Each part has the owner record, so that an erasure can tell whose elements the commit holds. */
 int collection_stage(struct collection *c) {
   struct write_view *v = c->keyspace.log;
   c->may_stage = v && (c->id_n || write_view_may_stage(v, c->key.data, c->key.n));
   if (!c->may_stage) return DW_OK;
-  if (!write_view_on_worker(v)) return write_view_expect_long(v);
+  return write_view_on_worker(v) ? collection_stage_part(c) : write_view_expect_long(v);
+}
+
+/* Each part has the owner record, so that an erasure can tell whose elements the commit holds. */
+int collection_stage_part(struct collection *c) {
   dw_batch part = {.tag = c->keyspace.out->tag};
   int rc = batch_check_key(c->key.data, c->key.n);
   if (rc == DW_OK) rc = (c->id_n ? put_owner : assign_id)(c, &part);
   if (rc == DW_OK) rc = records_note_staged(c);
   if (rc == DW_OK) rc = records_write(c, &part);
-  if (rc == DW_OK) rc = write_view_stage(v, &part);
+  if (rc == DW_OK) rc = write_view_stage(c->keyspace.log, &part);
   buf_free(&part.body);
   return rc;
 }
@@ -127,7 +131,7 @@ static int put_metadata(struct collection *c, uint64_t deadline_ms) {
   while (fields && !c->state[fields - 1]) fields--;
   bytes[n++] = (uint8_t)c->operation;
   bytes[n++] = (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0) |
-                         (c->large && c->type == VALUE_ZSET ? FLAG_COUNTED : 0));
+                         (c->rebuilt ? FLAG_REBUILT : 0) | (c->large && c->type == VALUE_ZSET ? FLAG_COUNTED : 0));
   n += varint64_put(bytes + n, c->count);
   n += varint64_put(bytes + n, c->previous_count);
   n += varint64_put(bytes + n, c->large ? c->renewed_ms : c->put_records);
@@ -158,7 +162,10 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   const struct keyspace *k = &c->keyspace;
   const bool empty = !c->count && c->type != VALUE_STREAM;
   if (empty && !c->exists) return DW_OK;
+  int rc = records_cost(c) >= REBUILD_COST ? collection_consider_rebuild(c, operation) : DW_OK;
+  if (rc) return rc;
   c->operation = operation;
+  c->rebuilt = c->is_copy && c->id_n;
   c->complete = !c->id_n;
   c->previous_count = c->saved_count;
   c->put_records = c->large ? 0 : c->unsaved_records;
@@ -169,8 +176,9 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   c->saved_bytes = c->bytes;
   c->unsaved_records = 0;
   c->exists = !empty;
-  c->may_stage = false;
-  int rc = batch_check_key(c->key.data, c->key.n);
+  c->may_stage = c->is_copy = false;
+  rc = batch_check_key(c->key.data, c->key.n);
+  if (rc == DW_OK && c->rebuilt) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_REBUILT_COLLECTIONS);
   if (rc == DW_OK) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_COLLECTIONS);
   if (rc == DW_OK && c->deadline_ms && !empty) rc = ttl_add_hint(k->log, k->out, c->ns, c->key.data);
   if (rc == DW_OK && c->large && !c->id_n) rc = assign_id(c, k->out);

@@ -2,7 +2,7 @@
  *
  * A collection is a metadata value under the user's key, plus records that only the collection's type understands
  * (records.h). A small collection keeps its records inside that value. A large one stores each record under its own
- * key, which begins with the collection's id. Records are only ever read by key, so deleted ones never slow a read.
+ * key, which begins with the collection's id. Short commands read records only by key, so deleted ones never slow them.
  *
  *   collection_open -> the functions of map.h, list.h, zset.h or stream.h -> collection_save -> collection_close
  *
@@ -47,7 +47,7 @@ struct keyspace {
   const void *arg;
 };
 
-/* The records of a large collection that have changed since it was opened. Private to records.c. */
+/* The records of a large collection that have changed since it was opened. See record_changes.h. */
 struct record_changes {
   struct buf bytes;
   struct hash_index index; /* an array of struct record_change */
@@ -66,6 +66,7 @@ struct collection {
   /* What the stored metadata says about the command that wrote it, for readers of the log (changes.h). */
   enum collection_operation operation;
   bool complete;           /* its commit holds all of the collection's records */
+  bool rebuilt;            /* it was copied to a new id, so its commit does not show what has changed */
   uint64_t previous_count; /* the count before the command */
   uint64_t put_records;    /* if small: bit i is set if the command wrote record i */
   uint64_t renewed_ms;     /* if large: the expiry time that the command has postponed or removed, or 0 */
@@ -78,12 +79,16 @@ struct collection {
   size_t id_n;
   uint64_t pages;                        /* the highest page number that tree.c has used */
   uint64_t saved_count, unsaved_records; /* become previous_count and put_records */
-  uint64_t saved_bytes;                  /* of a split string: becomes its length before the commit */
+  uint64_t saved_bytes;                  /* becomes a split string's length before the commit */
   uint64_t saved_deadline_ms;            /* may become renewed_ms */
   struct buf inline_records;
   struct record_changes changes;
   uint8_t *staged_keys; /* a Bloom filter of the records that this handle has staged, or NULL */
-  struct buf value;     /* the record that was read last */
+  bool is_copy;         /* becomes `rebuilt` if a part is staged */
+  bool stays_in_place;  /* a rebuild has been ruled out */
+  uint64_t stored_reads;
+  struct read_ahead *ahead; /* or NULL */
+  struct buf value;         /* the record that was read last */
 };
 
 /* Starts an empty collection for the key, which is borrowed. Saving it replaces whatever the key holds. */

@@ -46,20 +46,16 @@ static int copy_stream(struct collection *to, struct collection *from) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-static int copy_record(void *to, struct slice key, struct slice value) {
-  return records_put(to, key, &value, 1);
-}
-
 static int copy_stored_records(struct collection *to, const struct collection *from) {
   to->large = true;
-  const int rc = records_scan(from, 0, UINT8_MAX - 1, copy_record, to);
+  const int rc = records_scan(from, 0, UINT8_MAX - 1, records_put_copy, to);
   to->pages = from->pages;
   copy_totals(to, from);
   return rc;
 }
 
 /* A copy that is logged in one commit is made element by element, because readers of the log then take its elements
- * from that commit. So is one whose source this write may have changed. */
+ * from that commit. */
 int collection_copy(struct collection *to, struct collection *from) {
   struct write_view *v = to->keyspace.log;
   const bool is_staged = to->may_stage && v && (from->count > STAGE_RECORDS || from->bytes > STAGE_BYTES) &&

@@ -143,6 +143,11 @@ static int rebuild(struct collection *c, uint64_t index, uint64_t count) {
   kept.exists = c->exists;
   kept.saved_count = c->saved_count;
   kept.deadline_ms = c->deadline_ms;
+  const uint64_t cost = count * (c->bytes / c->count + RECORD_COST);
+  if (cost >= REBUILD_COST / 2 && collection_may_rebuild(c, cost)) {
+    kept.may_stage = kept.is_copy = true;
+    move_first_position(&kept, (uint64_t)list_first_position(c) + index); /* no commit will show new positions */
+  }
   for (uint64_t i = 0; rc == DW_OK && i < count; i++)
     if ((rc = list_get(c, index + i, &element)) == DW_OK) rc = list_push(&kept, LIST_RIGHT, element);
   collection_close(c);

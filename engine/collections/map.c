@@ -16,6 +16,7 @@
 
 #define SLOT_KEY_BYTES 7u
 #define SCAN_MIN_FIELDS 1024u /* for fewer, an iterator costs more than it saves */
+#define SCANNED_PER_ERASE 16u /* the lookups for one removal take as long as scanning this many fields */
 #define ELEMENT_OVERHEAD_BYTES 16u
 
 static struct slice slot_key(uint64_t slot, uint8_t out[SLOT_KEY_BYTES]) {
@@ -119,17 +120,18 @@ struct visitor {
 
 static int visit_record(void *visitor, struct slice key, struct slice value) {
   const struct visitor *v = visitor;
-  const struct keyspace *k = &v->c->keyspace;
   struct map_record r;
-  int rc = k->before_read ? k->before_read(k->arg) : DW_OK;
-  if (rc || (rc = write_view_step(k->log))) return rc;
   return map_parse_record(key, value, &r) ? v->visit(v->arg, r.field, r.value) : collection_damaged(v->c);
+}
+
+bool map_is_scanned(const struct collection *c) {
+  return c->count >= SCAN_MIN_FIELDS && records_may_scan(c);
 }
 
 int map_each(struct collection *c, map_visit_fn visit, void *arg) {
   struct map_entry e;
   int rc = DW_OK;
-  if (c->count >= SCAN_MIN_FIELDS && records_may_scan(c))
+  if (map_is_scanned(c))
     return records_scan(c, RECORD_FIELD, RECORD_LONG_FIELD, visit_record, &(struct visitor){c, visit, arg});
   for (uint64_t slot = 0; rc == DW_OK && slot < c->count; slot++)
     if ((rc = map_at(c, slot, &e)) == DW_OK) rc = visit(arg, e.field, e.value);
@@ -186,12 +188,16 @@ static int fill_gap(struct collection *c, uint64_t gap) {
   return rc ? rc : records_delete(c, slot_key(c->count, room));
 }
 
-int map_erase(struct collection *c, struct map_entry *e) {
-  c->bytes -= e->field.n + e->value.n;
+static int delete_field(struct collection *c, struct slice key, struct slice field, size_t value_bytes) {
+  c->bytes -= field.n + value_bytes;
   c->count--;
-  const int rc = e->key[0] == RECORD_FIELD ? records_delete(c, key_of(e))
-                                           : put_record(c, records_put_and_delete, key_of(e),
-                                                        &(struct map_record){.field = e->field, .moved = true});
+  return key.data[0] == RECORD_FIELD
+             ? records_delete(c, key)
+             : put_record(c, records_put_and_delete, key, &(struct map_record){.field = field, .moved = true});
+}
+
+int map_erase(struct collection *c, struct map_entry *e) {
+  const int rc = delete_field(c, key_of(e), e->field, e->value.n);
   return rc || !c->large ? rc : fill_gap(c, e->slot);
 }
 
@@ -218,4 +224,56 @@ int map_remove(struct collection *c, struct slice field, uint64_t *removed) {
   if (rc || !e.found) return rc;
   if (removed) ++*removed;
   return map_erase(c, &e);
+}
+
+/* ---- removing many fields -------------------------------------------------------------------------- */
+
+struct erasing {
+  struct collection *c;
+  map_choose_fn choose;
+  void *arg;
+  uint64_t kept;
+  struct buf gaps;   /* the free slots below `kept`, as varints */
+  struct buf moving; /* the keys and values of the kept records in higher slots, each after its length */
+};
+
+bool map_erases_by_scan(const struct collection *c, uint64_t count) {
+  return count >= SCAN_MIN_FIELDS && count * SCANNED_PER_ERASE >= c->count && records_may_scan(c);
+}
+
+static int erase_if_chosen(void *erasing, struct slice key, struct slice value) {
+  struct erasing *x = erasing;
+  uint8_t slot[VARINT64_BYTES];
+  struct map_record r;
+  bool chosen = false;
+  if (!map_parse_record(key, value, &r)) return collection_damaged(x->c);
+  int rc = x->choose(x->arg, r.field, r.value, &chosen);
+  if (rc == DW_OK && chosen) rc = delete_field(x->c, key, r.field, r.value.n);
+  if (rc || chosen != (r.slot < x->kept)) return rc;
+  if (chosen) return buf_append(&x->gaps, slot, varint64_put(slot, r.slot));
+  rc = append_with_length(&x->moving, key);
+  return rc ? rc : append_with_length(&x->moving, value);
+}
+
+static int fill_gaps(const struct erasing *x) {
+  struct slice gaps = buf_slice(&x->gaps), moving = buf_slice(&x->moving), key, value;
+  struct map_record r;
+  int rc = DW_OK;
+  while (rc == DW_OK && take_bytes(&moving, &key) && take_bytes(&moving, &value)) {
+    if (!map_parse_record(key, value, &r) || !take_varint(&gaps, &r.slot)) return collection_damaged(x->c);
+    r.moved = true;
+    rc = put_in_slot(x->c, key, &r);
+  }
+  return rc == DW_OK && (gaps.n || x->c->count != x->kept) ? collection_damaged(x->c) : rc;
+}
+
+int map_erase_chosen(struct collection *c, uint64_t count, map_choose_fn choose, void *arg) {
+  struct erasing x = {c, choose, arg, .kept = c->count - count};
+  uint8_t room[SLOT_KEY_BYTES];
+  int rc = records_scan(c, RECORD_FIELD, RECORD_LONG_FIELD, erase_if_chosen, &x);
+  if (rc == DW_OK) rc = fill_gaps(&x);
+  for (uint64_t i = 0; rc == DW_OK && i < count; i++) rc = records_delete(c, slot_key(x.kept + i, room));
+  buf_free(&x.gaps);
+  buf_free(&x.moving);
+  return rc;
 }

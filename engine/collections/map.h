@@ -31,6 +31,8 @@ int map_at(struct collection *, uint64_t slot, struct map_entry *);
 /* Visits all fields in no particular order, and returns the first error of `visit`, which must not use this map. */
 typedef int (*map_visit_fn)(void *arg, struct slice field, struct slice value);
 int map_each(struct collection *, map_visit_fn visit, void *arg);
+/* Returns true if map_each will use the store's order, in which lookups in other maps are fast too. */
+bool map_is_scanned(const struct collection *);
 
 /* These two use up the entry, which must be the result of the collection's latest lookup. */
 int map_store(struct collection *, struct map_entry *, struct slice value); /* `value` must not be from this map */
@@ -43,6 +45,12 @@ int map_put(struct collection *, struct slice field, struct slice value, uint64_
 int map_add_member(struct collection *, struct slice member, uint64_t *added, bool *stored);
 /* map_find and map_erase. Adds 1 to *removed, which may be NULL, if the field existed. */
 int map_remove(struct collection *, struct slice field, uint64_t *removed);
+
+/* If the first function returns true, the second removes `count` fields faster than map_erase. It shows each field to
+ * `choose`, which must pick exactly that many and must not use this map. */
+bool map_erases_by_scan(const struct collection *, uint64_t count);
+typedef int (*map_choose_fn)(void *arg, struct slice field, struct slice value, bool *chosen);
+int map_erase_chosen(struct collection *, uint64_t count, map_choose_fn choose, void *arg);
 
 /* A field's record, for readers of the log. */
 struct map_record {

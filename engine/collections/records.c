@@ -1,8 +1,8 @@
-/* See records.h. A small collection is edited in place. A large one collects its changes in a hash table, so that a
- * record that one command changes many times, such as a tree page, is logged once. */
+/* See records.h. A small collection is edited in place. A large one collects its changes (record_changes.h). */
 #include "engine/collections/records.h"
 
 #include "engine/collections/encoding.h"
+#include "engine/collections/record_changes.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/long_write.h"
 #include "engine/core/engine.h"
@@ -15,16 +15,7 @@
 #define SMALL_BYTES 1024u
 #define SMALL_ELEMENTS 64u
 #define FILTER_BYTES (4u << 20)
-#define FIRST_BYTES 600u /* enough for the other changes of a typical command, so that the buffer need not grow */
-
-enum { CHANGE_PUT = 1, CHANGE_DELETE = 2 }; /* with both, the put is logged first */
-
-struct record_change {
-  struct hash_link link;
-  size_t at; /* the offset of the key in `bytes`; the value follows it */
-  uint32_t klen, vlen, room;
-  uint8_t does;
-};
+#define PLAIN_READS 64u /* a handle that has made fewer does not read ahead */
 
 /* ---- stored values --------------------------------------------------------------------------------- */
 
@@ -55,58 +46,7 @@ int keyspace_get(const struct keyspace *k, uint8_t ns, struct slice key, struct 
   return spent && (rc == DW_OK || rc == DW_NOT_FOUND) ? spent : rc;
 }
 
-static struct slice stored_key(const struct collection *c, struct slice key, uint8_t *out) {
-  memcpy(out, c->id, c->id_n);
-  memcpy(out + c->id_n, key.data, key.n);
-  return (struct slice){out, c->id_n + key.n};
-}
-
 /* ---- the changes of a large collection ------------------------------------------------------------- */
-
-static struct record_change *find_change(const struct record_changes *t, uint64_t hash, struct slice key) {
-  struct record_change *e = hash_index_first(&t->index, hash);
-  while (e && !slice_equal(key, (struct slice){t->bytes.data + e->at, e->klen})) e = hash_index_next(&e->link);
-  return e;
-}
-
-static size_t total_size(const struct slice *parts, size_t count) {
-  size_t n = 0;
-  for (size_t i = 0; i < count; i++) n += parts[i].n;
-  return n;
-}
-
-static int add_change(struct record_changes *t, uint8_t does, struct slice key, const struct slice *parts,
-                      size_t count) {
-  const size_t n = total_size(parts, count);
-  if (t->bytes.len + n > 2 * (size_t)DW_MAX_BATCH_BYTES) /* about half of the bytes may be outgrown copies */
-    return dw_fail(DW_INVALID, "the batch would exceed the size limit of %u bytes", DW_MAX_BATCH_BYTES);
-  const uint64_t hash = key_hash(key.data, key.n);
-  struct record_change *e = find_change(t, hash, key);
-  const bool is_new = !e;
-  if (is_new && !(e = hash_index_new_entry(&t->index, sizeof *e))) return dw_fail_nomem(sizeof *e);
-  if (is_new || n > e->room) {
-    const size_t room = is_new ? n : 2 * n; /* a record that has grown once will probably grow again */
-    const int rc = buf_reserve(&t->bytes, key.n + room + (t->index.count ? 0 : FIRST_BYTES));
-    if (rc) return rc;
-    if (is_new) hash_index_add(&t->index, &e->link, hash);
-    e->at = t->bytes.len;
-    e->klen = (uint32_t)key.n;
-    e->room = (uint32_t)room;
-    memcpy(t->bytes.data + e->at, key.data, key.n);
-    t->bytes.len += key.n + room;
-  }
-  e->does = does;
-  e->vlen = (uint32_t)n;
-  uint8_t *to = t->bytes.data + e->at + key.n;
-  for (size_t i = 0; i < count; to += parts[i++].n)
-    if (parts[i].n) memcpy(to, parts[i].data, parts[i].n);
-  return DW_OK;
-}
-
-static void free_changes(struct record_changes *t) {
-  buf_free(&t->bytes);
-  hash_index_free(&t->index);
-}
 
 /* Returns true if the two bits of the hash were set before. */
 static bool probe_staged(uint8_t *filter, uint64_t hash, bool set) {
@@ -132,11 +72,12 @@ int records_write(struct collection *c, dw_batch *out) {
   for (size_t i = 0; rc == DW_OK && i < t->index.count; i++) {
     const struct record_change *e = &entries[i];
     const uint8_t *bytes = t->bytes.data + e->at;
-    const struct slice key = stored_key(c, (struct slice){bytes, e->klen}, room);
+    const struct slice key = records_stored_key(c, (struct slice){bytes, e->klen}, room);
     if (e->does & CHANGE_PUT) rc = batch_put_in(out, NS_ELEMENTS, key.data, key.n, bytes + e->klen, e->vlen);
     if (rc == DW_OK && e->does & CHANGE_DELETE) rc = batch_delete_in(out, NS_ELEMENTS, key.data, key.n);
   }
-  free_changes(&c->changes);
+  record_changes_free(&c->changes);
+  records_end_read_ahead(c);
   return rc;
 }
 
@@ -183,7 +124,7 @@ int records_make_room(struct collection *c, size_t bytes) {
   int rc = DW_OK;
   if (records_fit(c, bytes)) return DW_OK;
   while (rc == DW_OK && records_next_inline(&rest, &key, &value))
-    rc = add_change(&c->changes, CHANGE_PUT, key, &value, 1);
+    rc = record_changes_add(&c->changes, CHANGE_PUT, key, &value, 1);
   c->large = true;
   c->inline_records.len = 0;
   return rc;
@@ -197,11 +138,17 @@ static int give(struct collection *c, struct slice found, struct slice *value) {
   return rc;
 }
 
+/* A tree's pages are read between the other records, and in no order. */
+static bool may_read_ahead(struct collection *c, uint8_t kind) {
+  return kind != RECORD_PAGE && kind != RECORD_COUNTS && ++c->stored_reads > PLAIN_READS &&
+         keyspace_has_iterators(&c->keyspace);
+}
+
 int records_get(struct collection *c, struct slice key, struct slice *value) {
   struct place p;
   if (!c->large) return find_inline(c, key, value, &p) ? give(c, *value, value) : DW_NOT_FOUND;
   const struct record_changes *t = &c->changes;
-  const struct record_change *e = t->index.count ? find_change(t, key_hash(key.data, key.n), key) : NULL;
+  const struct record_change *e = record_changes_find(t, key);
   if (e) {
     if (e->does & CHANGE_DELETE) return DW_NOT_FOUND;
     return give(c, (struct slice){t->bytes.data + e->at + e->klen, e->vlen}, value);
@@ -210,51 +157,34 @@ int records_get(struct collection *c, struct slice key, struct slice *value) {
     return DW_NOT_FOUND;
   uint8_t room[COLLECTION_ID_BYTES + RECORD_KEY_BYTES];
   struct value_head head;
-  const int rc = keyspace_get(&c->keyspace, NS_ELEMENTS, stored_key(c, key, room), &head, &c->value);
+  const struct slice stored = records_stored_key(c, key, room);
+  int rc = may_read_ahead(c, key.data[0]) ? records_read_ahead(c, stored, value) : RECORD_NEEDS_LOOKUP;
+  if (rc != RECORD_NEEDS_LOOKUP) return rc ? rc : give(c, *value, value);
+  rc = keyspace_get(&c->keyspace, NS_ELEMENTS, stored, &head, &c->value);
   *value = buf_slice(&c->value);
   return rc;
 }
 
-bool records_may_scan(const struct collection *c) {
-  struct write_view *v = c->keyspace.log;
-  return c->id_n && !c->changes.index.count && v && write_view_on_worker(v) &&
-         !write_view_has_written(v, c->ns, c->key.data, c->key.n);
-}
-
-int records_scan(const struct collection *c, uint8_t first_kind, uint8_t last_kind, record_visit_fn visit, void *arg) {
-  uint8_t from[COLLECTION_ID_BYTES + 1], to[COLLECTION_ID_BYTES + 1];
-  const dw_range range = {from, stored_key(c, (struct slice){&first_kind, 1}, from).n, to,
-                          stored_key(c, (struct slice){&(uint8_t){(uint8_t)(last_kind + 1)}, 1}, to).n};
-  dw_snapshot *snapshot = NULL;
-  dw_iter *it = NULL;
-  int rc = write_view_store_snapshot(c->keyspace.log, &snapshot);
-  if (rc == DW_OK) rc = engine_snapshot_iter(snapshot, NS_ELEMENTS, &range, true, &it);
-  if (rc == DW_OK) dw_iter_seek_first(it);
-  for (struct slice key, value; rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
-    key.data = (const uint8_t *)dw_iter_key(it, &key.n);
-    value.data = (const uint8_t *)dw_iter_value(it, &value.n);
-    rc = key.n - c->id_n <= RECORD_KEY_BYTES ? visit(arg, (struct slice){key.data + c->id_n, key.n - c->id_n}, value)
-                                             : collection_damaged(c);
-  }
-  if (rc == DW_OK) rc = dw_iter_status(it);
-  dw_iter_destroy(it);
-  dw_snapshot_destroy(snapshot);
-  return rc;
+static int change_large(struct collection *c, uint8_t does, struct slice key, const struct slice *parts, size_t count) {
+  const struct record_changes *t = &c->changes;
+  const int rc = record_changes_add(&c->changes, does, key, parts, count);
+  if (rc || (t->index.count < STAGE_RECORDS && t->bytes.len < STAGE_BYTES)) return rc;
+  return c->may_stage ? collection_stage(c) : collection_consider_rebuild(c, 0);
 }
 
 int records_put(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
-  const struct record_changes *t = &c->changes;
-  int rc = c->keyspace.log ? write_view_step(c->keyspace.log) : DW_OK;
-  if (rc || !c->large) return rc ? rc : put_inline(c, key, parts, count);
-  rc = add_change(&c->changes, CHANGE_PUT, key, parts, count);
-  const bool stages = c->may_stage && (t->index.count >= STAGE_RECORDS || t->bytes.len >= STAGE_BYTES);
-  return rc == DW_OK && stages ? collection_stage(c) : rc;
+  const int rc = c->keyspace.log ? write_view_step(c->keyspace.log) : DW_OK;
+  return rc ? rc : c->large ? change_large(c, CHANGE_PUT, key, parts, count) : put_inline(c, key, parts, count);
+}
+
+int records_put_copy(void *collection, struct slice key, struct slice value) {
+  return records_put(collection, key, &value, 1);
 }
 
 int records_delete(struct collection *c, struct slice key) {
   struct slice old;
   struct place p;
-  if (c->large) return add_change(&c->changes, CHANGE_DELETE, key, NULL, 0);
+  if (c->large) return change_large(c, CHANGE_DELETE, key, NULL, 0);
   if (!find_inline(c, key, &old, &p)) return DW_OK;
   const uint64_t before = p.bit - 1;
   c->unsaved_records = (c->unsaved_records & before) | (c->unsaved_records >> 1 & ~before);
@@ -262,11 +192,12 @@ int records_delete(struct collection *c, struct slice key) {
 }
 
 int records_put_and_delete(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
-  return c->large ? add_change(&c->changes, CHANGE_PUT | CHANGE_DELETE, key, parts, count) : records_delete(c, key);
+  return c->large ? change_large(c, CHANGE_PUT | CHANGE_DELETE, key, parts, count) : records_delete(c, key);
 }
 
 void records_free(struct collection *c) {
-  free_changes(&c->changes);
+  record_changes_free(&c->changes);
+  records_end_read_ahead(c);
   buf_free(&c->inline_records);
   free(c->staged_keys);
   c->staged_keys = NULL;

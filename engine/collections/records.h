@@ -27,15 +27,17 @@ enum record_kind {
 /* Returns DW_NOT_FOUND if there is no such record. The value is valid until the next read of the collection, and may
  * be passed to records_put. */
 int records_get(struct collection *, struct slice key, struct slice *value);
-/* Visits the records of these kinds in the store's order, which is many times faster than looking each one up. That is
- * possible only on a worker, and for a large collection that this write has not changed. The last kind must be below
- * 255. Returns the first error of `visit`. */
+/* Visits the records of these kinds in no particular order, which is many times faster than looking each one up. That
+ * is possible only if the keyspace has iterators, and for a large collection without unsaved changes. `visit` may
+ * change the collection, but the scan does not see that. The last kind must be below 255. Returns the first error of
+ * `visit`. */
 bool records_may_scan(const struct collection *);
 typedef int (*record_visit_fn)(void *arg, struct slice key, struct slice value);
 int records_scan(const struct collection *, uint8_t first_kind, uint8_t last_kind, record_visit_fn visit, void *arg);
 /* Stores the concatenation of `count` parts. Call records_make_room first, unless the value is no larger than before.
  */
 int records_put(struct collection *, struct slice key, const struct slice *parts, size_t count);
+int records_put_copy(void *collection, struct slice key, struct slice value); /* a record_visit_fn */
 int records_delete(struct collection *, struct slice key);
 /* Deletes the record, but logs a put of these parts first. That tells readers of the log what the record was. */
 int records_put_and_delete(struct collection *, struct slice key, const struct slice *parts, size_t count);
@@ -55,7 +57,38 @@ void records_free(struct collection *);
 
 /* Commits the changed records ahead of the key, or else clears `may_stage` (collection.c). */
 int collection_stage(struct collection *);
+int collection_stage_part(struct collection *); /* the same, if write_view_may_stage has allowed it on a worker */
 
+/* `out` needs COLLECTION_ID_BYTES more than the key. */
+static inline struct slice records_stored_key(const struct collection *c, struct slice key, uint8_t *out) {
+  memcpy(out, c->id, c->id_n);
+  memcpy(out + c->id_n, key.data, key.n);
+  return (struct slice){out, c->id_n + key.n};
+}
+
+/* For records_get, if the keyspace has iterators. Answers from an iterator while the stored keys come in order and
+ * close together, as they do when a list or stream is trimmed or two sets are compared. The value is valid until the
+ * next call. */
+#define RECORD_NEEDS_LOOKUP (-100)
+int records_read_ahead(struct collection *, struct slice stored_key, struct slice *value);
+void records_end_read_ahead(struct collection *); /* call it when the stored records change */
+
+/* ---- rebuilding (rebuild.c) ------------------------------------------------------------------------ */
+
+#define RECORD_COST 32u          /* logging and applying a record takes as long as this many more bytes */
+#define REBUILD_COST (24u << 20) /* changes that cost less are logged in one commit */
+static inline uint64_t records_cost(const struct collection *c) {
+  return c->changes.bytes.len + c->changes.index.count * RECORD_COST;
+}
+/* Rebuilds the collection if that is better than one commit. `saving` is 0 while more changes may follow. */
+int collection_consider_rebuild(struct collection *, enum collection_operation saving);
+bool collection_may_rebuild(const struct collection *, uint64_t copied_bytes);
+/* Stages a copy of a large, saved collection with its changes, and continues with that copy. */
+int collection_rebuild(struct collection *);
+
+/* ---- stored values --------------------------------------------------------------------------------- */
+
+bool keyspace_has_iterators(const struct keyspace *); /* true for a long write or read */
 /* Copies a stored value of any type into *value. Returns DW_NOT_FOUND if the key is missing or has expired. */
 int keyspace_get(const struct keyspace *, uint8_t ns, struct slice key, struct value_head *, struct buf *value);
 

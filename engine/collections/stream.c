@@ -226,12 +226,16 @@ static int visit_kept(struct collection *c, struct trim trim, uint64_t most, str
 }
 
 /* Moves what trimming keeps to a new set of records. The old ones are then deleted in the background. */
-static int rebuild(struct collection *c, struct trim trim) {
+static int rebuild(struct collection *c, struct trim trim, uint64_t kept) {
+  const uint64_t cost = kept * (c->bytes / c->count + RECORD_COST);
+  records_end_read_ahead(c);
   struct collection old = *c;
   uint64_t entries;
   c->inline_records = c->value = (struct buf){0};
   c->changes = (struct record_changes){0};
+  c->staged_keys = NULL;
   collection_clear(c);
+  c->may_stage = c->is_copy = cost >= REBUILD_COST / 2 && collection_may_rebuild(c, cost);
   memcpy(c->state, old.state, sizeof c->state);
   const int rc = visit_kept(&old, trim, UINT64_MAX, c, &entries);
   collection_close(&old);
@@ -270,7 +274,7 @@ int stream_trim(struct collection *c, uint64_t max_length, struct stream_id min_
       /* Copying logs the values again, so their size counts too. */
       const bool copies =
           count - kept <= limit && 2 * kept < c->count && kept * (c->bytes / c->count) < round * DELETE_BYTES;
-      rc = copies ? rebuild(c, trim) : DW_OK;
+      rc = copies ? rebuild(c, trim, kept) : DW_OK;
     }
     *removed = count - c->count;
   }

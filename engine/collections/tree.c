@@ -45,12 +45,19 @@ static int add_entry(struct buf *page, size_t at, struct slice key, uint64_t chi
 }
 
 int tree_find_child(struct collection *c, const struct buf *page, struct slice key, bool before, struct entry *e) {
-  struct entry next;
-  size_t index = 0;
-  if (!entry_at(page, 1, e)) return collection_damaged(c);
-  for (; entry_at(page, e->end, &next) && ((before && !key.data) || compare(next.key, key) < !before); index++)
-    e->at = next.at, e->end = next.end, e->key = next.key;
-  e->index = index;
+  uint32_t starts[MAX_CHILDREN];
+  size_t low = 0, high = 0;
+  for (size_t at = 1, end; high < MAX_CHILDREN && (end = entry_end(page, at)); at = end) starts[high++] = (uint32_t)at;
+  if (!high || high == MAX_CHILDREN) return collection_damaged(c);
+  while (high - low > 1) {
+    const size_t middle = (low + high) / 2;
+    if ((before && !key.data) || (entry_at(page, starts[middle], e) && compare(e->key, key) < !before))
+      low = middle;
+    else
+      high = middle;
+  }
+  if (!entry_at(page, starts[low], e)) return collection_damaged(c);
+  e->index = low;
   e->child = child_of(page, e);
   return DW_OK;
 }

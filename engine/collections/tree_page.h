@@ -47,9 +47,18 @@ static inline bool entry_at(const struct buf *page, size_t at, struct entry *e) 
   return true;
 }
 
+/* Returns the end of the entry at `at`, or 0 if there is none. Every change walks several pages with this. */
+static inline size_t entry_end(const struct buf *page, size_t at) {
+  struct entry e;
+  if (at == page->len) return 0;
+  if (page->data[at] >= 0x80) return entry_at(page, at, &e) ? e.end : 0;
+  const size_t end = at + page->data[at] + (level_of(page) ? 1 + NUMBER_BYTES : 1);
+  return end <= page->len ? end : 0;
+}
+
 static inline size_t entry_count(const struct buf *page) {
   size_t count = 0;
-  for (struct entry e = {.end = 1}; entry_at(page, e.end, &e);) count++;
+  for (size_t at = 1; (at = entry_end(page, at));) count++;
   return count;
 }
 

@@ -3,6 +3,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
+#include "engine/store/store.h"
 
 #define SCORE_BYTES 8u
 #define SIGN (1ull << 63)
@@ -25,7 +26,7 @@ double zset_score_of(struct slice value) {
 static int make_key(struct buf *key, uint64_t score, struct slice member) {
   uint8_t bytes[SCORE_BYTES];
   put_big_endian(bytes, score, SCORE_BYTES);
-  return buf_splice(key, 0, 0, (const struct slice[]){{bytes, SCORE_BYTES}, member}, 2);
+  return buf_splice(key, 0, key->len, (const struct slice[]){{bytes, SCORE_BYTES}, member}, 2);
 }
 
 int zset_store(struct collection *c, struct map_entry *e, double score) {
@@ -55,16 +56,28 @@ int zset_erase(struct collection *c, struct map_entry *e) {
 
 int zset_erase_in_run(struct collection *c, struct zset_run *run, struct slice member, double score) {
   struct map_entry e;
-  int rc = map_find(c, member, &e);
-  if (rc || !e.found) return rc ? rc : collection_damaged(c);
-  if (run->reverse) run->first.len = 0;
-  if (!run->first.len) rc = make_key(&run->first, sortable(score), member);
-  run->count++;
-  return rc ? rc : map_erase(c, &e);
+  const bool begins = !run->count++;
+  int rc = begins || run->reverse ? make_key(&run->first, sortable(score), member) : DW_OK;
+  if (rc == DW_OK && run->scans) return begins || !run->reverse ? make_key(&run->last, sortable(score), member) : DW_OK;
+  if (rc || (rc = map_find(c, member, &e))) return rc;
+  return e.found ? map_erase(c, &e) : collection_damaged(c);
+}
+
+static int compare_with_key(struct slice member, struct slice score, const struct buf *key) {
+  const int order = key_cmp(score.data, score.n, key->data, SCORE_BYTES);
+  return order ? order : key_cmp(member.data, member.n, key->data + SCORE_BYTES, key->len - SCORE_BYTES);
+}
+
+static int is_in_run(void *arg, struct slice member, struct slice score, bool *inside) {
+  const struct zset_run *run = arg;
+  *inside = compare_with_key(member, score, &run->first) >= 0 && compare_with_key(member, score, &run->last) <= 0;
+  return DW_OK;
 }
 
 int zset_end_run(struct collection *c, struct zset_run *run, int rc) {
+  if (rc == DW_OK && run->scans && run->count) rc = map_erase_chosen(c, run->count, is_in_run, run);
   if (rc == DW_OK) rc = tree_remove_run(c, buf_slice(&run->first), run->count);
+  buf_free(&run->last);
   buf_free(&run->first);
   return rc;
 }

@@ -26,7 +26,8 @@ int zset_next(struct tree_cursor *, struct slice *member, double *score);
  * in any case, and passes on an error in `rc`. Zero the struct, and set `reverse` if the cursor moves backwards. */
 struct zset_run {
   bool reverse;
-  struct buf first;
+  bool scans; /* set it to the result of map_erases_by_scan; the members then stay until zset_end_run too */
+  struct buf first, last;
   uint64_t count;
 };
 int zset_erase_in_run(struct collection *, struct zset_run *, struct slice member, double score);

@@ -48,7 +48,9 @@ static int make_body(dw_engine *e, struct write_view *v, struct write_request *r
     return rc;
   }
   wal_block_unref(r->built);
-  r->built = NULL;
+  r->built = v->budget.state == BUDGET_ADOPTED
+                 ? long_write_take_block(v, (struct slice){x->bodies.data + from, x->bodies.len - from})
+                 : NULL;
   r->made = true;
   r->made_at = from;
   r->body_bytes = (uint32_t)(x->bodies.len - from);
@@ -110,6 +112,10 @@ static int decide(dw_engine *e, struct write_view *v, struct write_request *r, b
   dw_batch_clear(&x->out);
   x->out.tag = write_view_tag(v);
   x->increments.len = 0;
+  if (v->woken_by && long_writes_hold_back(v)) {
+    *ends = true;
+    return DW_OK;
+  }
   int rc = x->trigger.in_use ? x->trigger.ops->begin(v) : DW_OK;
   if (rc == DW_OK && x->locks.in_use) rc = x->locks.owner->load(v);
   if (rc == DW_OK && r->decide) rc = r->decide(r->plan, v, &x->out);
@@ -243,6 +249,7 @@ static void decide_group(dw_engine *e, struct conditional_group *t) {
     bool ends = false;
     int rc = DW_OK;
     if (woken) {
+      v.woken_by = &woken->keys[woken->woken_by - 1];
       rc = log_admit_woken(e, &woken->options, r);
       v.next_group = rc == DW_OK && !log_fits_woken(t, kept.count, last_kept, r);
     } else if (t->later.head || group_full(&kept, r->body_bytes)) {

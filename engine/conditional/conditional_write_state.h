@@ -64,7 +64,8 @@ struct write_view {
   struct leader_budget budget;
   struct long_write *worker; /* set if this is a worker's view, which has no request */
 
-  struct key_wait *wait; /* set by write_view_wait */
+  const struct awaited_key *woken_by; /* set if the write has just been woken */
+  struct key_wait *wait;              /* set by write_view_wait */
 };
 
 /* Rebuilds `logged` if it does not match the log. The log's end differs after a failed append, or if another primary

@@ -23,8 +23,19 @@ static struct long_writes *long_writes_of(const dw_engine *e) {
 
 /* ---- the leader's budget --------------------------------------------------------------------------- */
 
+static struct key_lock lock_of_wait(const struct write_view *v) {
+  return (struct key_lock){.ns = v->woken_by->ns, .key = {v->woken_by->data, v->woken_by->n}};
+}
+
+/* A woken write keeps its turn only if it locks its key at once. */
+static bool may_leave_leader(struct write_view *v) {
+  const struct awaited_key *k = v->woken_by;
+  return v->e->threads && (!k || (ns_is_database(k->ns) && long_writes_of(v->e)->running < LONG_WRITES_MAX &&
+                                  !write_view_is_locked(v, k->ns, k->data, k->n)));
+}
+
 bool write_view_begin_short(struct write_view *v) {
-  v->budget.state = v->request->is_long ? BUDGET_SPENT : v->e->threads ? BUDGET_RUNNING : BUDGET_NONE;
+  v->budget.state = v->request->is_long ? BUDGET_SPENT : may_leave_leader(v) ? BUDGET_RUNNING : BUDGET_NONE;
   return !v->request->is_long;
 }
 
@@ -105,6 +116,13 @@ bool long_writes_overlap(struct write_view *v, const struct key_lock *lock, dw_t
   return long_writes_exist(l) && name_holder(long_write_holding(l, v->request->long_write, lock), holder);
 }
 
+bool long_writes_hold_back(struct write_view *v) {
+  const struct key_lock lock = lock_of_wait(v);
+  if (!ns_is_database(lock.ns) || !long_writes_overlap(v, &lock, &(dw_token){{0}})) return false;
+  write_view_wait(v, v->woken_by->wait);
+  return long_writes_of(v->e)->hold_back = true;
+}
+
 bool long_writes_search(struct write_view *v, key_lock_match_fn matches, const void *arg, dw_token *holder) {
   EACH_WRITE(w, long_writes_of(v->e)) {
     if (!w->released && lock_set_search(&w->locks, matches, arg)) return name_holder(w, holder);
@@ -181,6 +199,8 @@ static void leave_slot(dw_engine *e, struct long_slot *slot) {
   slot->write = NULL;
   l->running--;
   pthread_mutex_unlock(&l->mu);
+  if (l->hold_back) wait_table_note_all(waiting_writes(e)); /* the write may have logged nothing that wakes them */
+  l->hold_back = false;
   engine_lock(e);
   lock_waits_requeue(e);
   log_role_release(e);
@@ -195,6 +215,7 @@ static void run_slot(void *arg) {
   leave_slot(slot->e, slot);
   lock_set_free(&w->locks);
   buf_free(&w->out.body);
+  wal_block_unref(w->block);
   buf_free(&w->increments);
   free(w);
 }
@@ -261,14 +282,19 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .arg = arg,
                                      .age = r->number,
                                      .options = options_like(r),
+                                     .user = r->user,
                                      .prepares = v->locking.takes,
-                                     .awaited_lsn = x->partial || !write_view_tag(v) ? v->lsn - 1 : 0,
+                                     .awaited_lsn = x->partial || !write_view_tag(v) || v->woken_by ? v->lsn - 1 : 0,
                                      .reserved_hash = r->wanted_hash,
                                      .failed_changes = x->locks.failed_changes,
                                      .allowed_ms = r->allowed_ms,
                                      .turn = *v->turn,
                                      .out.tag = write_view_tag(v),
                                      .request = r};
+  if (v->woken_by) {
+    const struct key_lock lock = lock_of_wait(v);
+    (void)lock_set_add(&slot->write->locks, &lock); /* without memory, the worker locks the key as usual */
+  }
   r->long_write = slot->write;
   l->running++;
   l->started++;
@@ -330,6 +356,16 @@ static int adopt(struct write_view *v, const struct long_write *w, dw_batch *out
   v->own_writes_bytes = body.len - out->ext_bytes; /* the decide function reads none of these keys any more */
   v->budget.state = BUDGET_ADOPTED;
   return rc;
+}
+
+struct wal_block *long_write_take_block(struct write_view *v, struct slice body) {
+  struct long_write *w = v->request->long_write;
+  struct wal_block *block = w->block;
+  if (!block || v->request->user != w->user || !slice_equal(body, buf_slice(&w->out.body)) ||
+      !log_fits_woken(v->turn, v->kept->count, NULL, v->request))
+    return NULL;
+  w->block = NULL;
+  return block;
 }
 
 int write_view_run_long(struct write_view *v, dw_batch *out, write_decide_fn work, void *arg) {

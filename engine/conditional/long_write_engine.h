@@ -15,6 +15,7 @@ struct long_writes {
   pthread_mutex_t mu;
   bool leader_holds_mu;
   bool state_is_loaded; /* needs `mu`; those locks and the trigger match the log */
+  bool hold_back;       /* needs the log role; a woken write has been left in its queue */
   bool stopped;         /* needs `mu` */
   uint64_t names;       /* needs `mu` */
   /* Changing `running` or a slot's `write` needs both `mu` and the log role. */
@@ -48,6 +49,11 @@ void long_writes_begin_group(struct long_writes *);
 void long_writes_end_group(dw_engine *, struct conditional_group *);
 void long_write_release(dw_engine *, struct long_write *);               /* its result will be logged */
 WITHOUT_MU void long_write_discard(dw_engine *, struct write_request *); /* it will not, so the request starts again */
+/* For an adopted result. Returns the block that the worker has built, which the caller then owns. Returns NULL if there
+ * is none, or if the commit's final `body` is another one, as it is with an idempotency token. */
+struct wal_block *long_write_take_block(struct write_view *, struct slice body);
+/* For a woken write. If a long write has its key, it keeps waiting in its place, and this returns true. */
+bool long_writes_hold_back(struct write_view *);
 /* These return false if no other long write has such a lock, and otherwise set *holder. */
 bool long_writes_overlap(struct write_view *, const struct key_lock *, dw_token *holder);
 bool long_writes_search(struct write_view *, key_lock_match_fn, const void *arg, dw_token *holder);

@@ -13,11 +13,13 @@ struct long_write {
   void *arg;
   uint64_t age; /* the request's number; a lower one is older */
   dw_write_options options;
+  uint32_t user;
   bool prepares;
-  dw_lsn awaited_lsn;      /* recent writes may lack the writes up to this LSN, or it may be the upgrade to format 2 */
-  uint64_t reserved_hash;  /* of the key that has ended its last attempt, or 0 */
-  uint64_t failed_changes; /* of the prepared locks, when it began */
-  uint64_t allowed_ms;     /* keys that expire within this time from `turn` count as missing */
+  dw_lsn
+      awaited_lsn; /* recent writes may lack the writes up to this LSN, or they upgrade the format or wake this one */
+  uint64_t reserved_hash;        /* of the key that has ended its last attempt, or 0 */
+  uint64_t failed_changes;       /* of the prepared locks, when it began */
+  uint64_t allowed_ms;           /* keys that expire within this time from `turn` count as missing */
   struct conditional_group turn; /* only the time, the epoch and `written` are used */
 
   /* `long_writes.mu` guards these. Only the worker changes `locks`. */
@@ -26,12 +28,14 @@ struct long_write {
 
   /* These belong to the worker until it has `finished`. */
   dw_batch out;
+  struct wal_block *block; /* a large `out`, compressed; or NULL */
   struct buf increments;
   int rc;
   struct dw_message error;
   uint64_t first_deadline_ms; /* of the keys that it has found, or 0 */
   uint64_t last_hidden_ms;    /* the latest expiry time of the keys that it has counted as missing, or 0 */
   uint64_t took_ms;
+  struct paced_writer paced;
   bool needs_restart;   /* it must start again */
   uint64_t wanted_hash; /* of the key that an older long write holds, or 0 */
   dw_token awaited;     /* the holder of the lock that it has met */

@@ -1,5 +1,6 @@
 /* What a long write does on its worker (long_write.h): it locks keys, waits for the store, and stages commits. */
 #include "engine/admission/admission_run.h"
+#include "engine/commit/log_step.h"
 #include "engine/commit/pipeline.h"
 #include "engine/conditional/long_write_internal.h"
 #include "engine/core/c_locale.h"
@@ -7,6 +8,8 @@
 #include "wal/base/minmax.h"
 
 #define POLL_NS 5000000u
+#define BUFFERED_OP_BYTES 64ull /* the least that an operation takes of the write buffer */
+#define OWN_BLOCK_BYTES (256u << 10)
 
 /* ---- locks ----------------------------------------------------------------------------------------- */
 
@@ -61,6 +64,13 @@ static int await_progress(struct write_view *v, dw_lsn *lsn, uint64_t *until_ns,
   return write_view_step(v);
 }
 
+static int await_applied(struct write_view *v, dw_lsn lsn) {
+  int rc = DW_OK;
+  for (uint64_t until_ns = 0; rc == DW_OK && v->e->applied_lsn < lsn;)
+    rc = await_progress(v, &lsn, &until_ns, "an earlier write that this one depends on");
+  return rc;
+}
+
 /* `logged_key` is NULL for a key that is only written. */
 static int take_lock(struct write_view *v, const struct key_lock *lock, const uint8_t *logged_key) {
   struct conditional_writes *x = v->e->conditional_writes;
@@ -70,15 +80,13 @@ static int take_lock(struct write_view *v, const struct key_lock *lock, const ui
   for (bool busy = true; rc == DW_OK && busy;) {
     busy = false;
     if (long_write_begin_reading(v)) rc = try_lock(x, v->worker, *lock, &busy);
-    if (logged_key) needed = greatest(v->worker->awaited_lsn, last_write(x, lock, logged_key));
+    if (logged_key) needed = last_write(x, lock, logged_key);
     long_write_end_reading(v);
     if (rc == DW_OK)
       rc = busy ? await_progress(v, NULL, &until_ns, "a long command or script that is using one of the keys")
                 : write_view_step(v);
   }
-  for (until_ns = 0; rc == DW_OK && v->e->applied_lsn < needed;)
-    rc = await_progress(v, &needed, &until_ns, "an earlier write that this one depends on");
-  return rc;
+  return rc ? rc : await_applied(v, needed);
 }
 
 int long_write_lock(struct write_view *v, const struct key_lock *lock, const uint8_t *logged_key) {
@@ -112,27 +120,45 @@ void long_write_note_deadline(struct write_view *v, uint64_t deadline_ms) {
     w->first_deadline_ms = earlier_expiry(w->first_deadline_ms, deadline_ms);
 }
 
+/* It may return earlier. */
+static int pause_until(struct write_view *v, uint64_t until_ns) {
+  engine_lock(v->e);
+  pipeline_wait_moved(v->e, least(until_ns, engine_now_ns(v->e) + POLL_NS));
+  engine_unlock(v->e);
+  return write_view_step(v);
+}
+
 /* The wall clock may run slightly slower than the monotonic one. */
 static int await_hidden_keys(struct write_view *v) {
   const uint64_t began_ms = write_view_now_ms(v), hidden_ms = v->worker->last_hidden_ms;
   if (hidden_ms < began_ms) return DW_OK;
   const uint64_t until_ns = v->turn->now_ns + (hidden_ms - began_ms + 2) * 1001000u;
   int rc = DW_OK;
-  for (uint64_t now_ns; rc == DW_OK && (now_ns = engine_now_ns(v->e)) < until_ns; rc = write_view_step(v)) {
-    engine_lock(v->e);
-    pipeline_wait_moved(v->e, least(until_ns, now_ns + POLL_NS));
-    engine_unlock(v->e);
-  }
+  while (rc == DW_OK && engine_now_ns(v->e) < until_ns) rc = pause_until(v, until_ns);
   return rc;
 }
 
 /* ---- running --------------------------------------------------------------------------------------- */
 
+/* Compression would take most of the leader's time. If this fails, the leader builds the block. */
+static void build_block(dw_engine *e, struct long_write *w) {
+  const dw_batch *out = &w->out;
+  const struct write_request r = {.body = out->body.data,
+                                  .body_bytes = (uint32_t)out->body.len,
+                                  .ext_bytes = out->ext_bytes,
+                                  .ops = out->ops,
+                                  .kind = out->kind,
+                                  .user = w->user};
+  if (r.body_bytes < OWN_BLOCK_BYTES || w->prepares || log_build(e, &r, 1, &w->block)) w->block = NULL;
+}
+
 void long_write_work(dw_engine *e, struct long_write *w) {
   C_LOCALE_GUARD;
   struct write_view v = {.e = e, .turn = &w->turn, .lsn = w->turn.written + 1, .out = &w->out, .worker = w};
-  w->rc = w->work(w->arg, &v, &w->out);
+  w->rc = await_applied(&v, w->awaited_lsn);
+  if (w->rc == DW_OK) w->rc = w->work(w->arg, &v, &w->out);
   if (w->rc == DW_OK) w->rc = lock_written_keys(&v);
+  if (w->rc == DW_OK) build_block(e, w);
   w->took_ms = (engine_now_ns(e) - w->turn.now_ns) / 1000000u + 1;
   if (w->rc == DW_OK) w->rc = await_hidden_keys(&v);
   if (w->rc) w->error = dw_error_keep();
@@ -188,14 +214,27 @@ static void staged(void *staging, int rc, dw_lsn lsn) {
   engine_unlock(e);
 }
 
+/* Without this, the parts would fill the store's write buffer, which stops all writers. */
+static int pace(struct write_view *v, const dw_batch *batch) {
+  dw_engine *e = v->e;
+  struct paced_writer *paced = &v->worker->paced;
+  pacing_charge(&e->pacing, paced, greatest(batch->body.len, batch->ops * BUFFERED_OP_BYTES), engine_now_ns(e));
+  int rc = DW_OK;
+  while (rc == DW_OK && pacing_active(&e->pacing) && engine_now_ns(e) < paced->next_ns)
+    rc = pause_until(v, paced->next_ns);
+  return rc;
+}
+
 /* A blocking write could make this thread the log leader, which would run other scripts inside this one. The write has
  * a stream of its own, so that it does not wait behind one that another job has left on this thread. */
 int write_view_stage(struct write_view *v, const dw_batch *batch) {
   struct staging s = {.e = v->e, .batch = batch};
   struct write_stream stream = {0};
+  int rc = pace(v, batch);
+  if (rc) return rc;
   write_source_of_thread.stream = &stream;
-  const int rc = conditional_write_async(v->e, &v->worker->options, NULL,
-                                         &(struct conditional_write){decide_staged, &s}, false, staged, &s);
+  rc = conditional_write_async(v->e, &v->worker->options, NULL, &(struct conditional_write){decide_staged, &s}, false,
+                               staged, &s);
   write_source_of_thread.stream = NULL;
   if (rc) return rc;
   engine_lock(v->e);

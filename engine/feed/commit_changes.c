@@ -184,6 +184,8 @@ static int next_stored_element(struct commit_changes *x, dw_change *out) {
   *out = x->key;
   if (operation == DID_EXPIRE || operation == DID_PERSIST) out->flags |= DW_CHANGE_UNCHANGED;
   const int rc = lister_next(&x->lister, out);
+  if (x->change.metadata.rebuilt && out->kind == DW_CHANGE_ELEMENT && operation != DID_LINSERT)
+    out->flags |= DW_CHANGE_UNCHANGED;
   if (rc != DW_NOT_FOUND) return rc;
   close_store(x);
   x->stage = NEXT_CHANGE;
@@ -199,8 +201,8 @@ static int begin_collection(struct commit_changes *x, dw_change *out) {
   if (rc && rc != DW_NOT_FOUND) return rc;
   const bool shown = rc == DW_OK;
   x->stage = shown ? NEXT_COLLECTION : NEXT_CHANGE;
-  x->needs_elements = c->replaces && !c->whole;
-  if (shown && x->may_lack_expired && !c->replaces && !c->whole &&
+  x->needs_elements = (c->replaces || c->metadata.rebuilt) && !c->whole;
+  if (shown && x->may_lack_expired && !x->needs_elements && !c->whole &&
       (rc = renewals_check(&x->renewals, x->source->engine, &c->metadata, &x->needs_elements)))
     return rc;
   if (!c->old_ns || !filter_has_key(x->filter, c->old_ns, c->old_key)) return DW_NOT_FOUND;

@@ -23,5 +23,6 @@ struct engine_point;
 /* Like engine_iter, at a point whose engine_at_point was given SIZE_MAX keys. Destroy the iterator before the point
  * ends. */
 int engine_point_iter(struct engine_point *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
+bool engine_point_is_long(const struct engine_point *); /* true if it has a snapshot, and may wait for the disk */
 
 #endif

@@ -124,13 +124,17 @@ int engine_point_iter(struct engine_point *p, uint8_t ns, const dw_range *range,
   return rc;
 }
 
+bool engine_point_is_long(const struct engine_point *p) {
+  return p->by_snapshot && !store_reads.memory_only;
+}
+
 struct value_head engine_point_head(const struct engine_point *p) {
   return p->plain.head;
 }
 
 int engine_point_charge(struct engine_point *p, size_t bytes) {
   p->work += 1 + bytes / 1024;
-  return p->work > MAX_POINT_WORK && (!p->by_snapshot || store_reads.memory_only) ? DW_WOULD_BLOCK : DW_OK;
+  return p->work > MAX_POINT_WORK && !engine_point_is_long(p) ? DW_WOULD_BLOCK : DW_OK;
 }
 
 uint64_t engine_point_now_ms(struct engine_point *p) {

@@ -109,7 +109,7 @@ static int see_large(void *large, const char *val, size_t n) {
 static void set_pace(struct front *f) {
   if (!f->pacing) return;
   const struct memtable *p = f->active;
-  const uint64_t by_count = (uint64_t)p->count * p->cap / p->size.ops; /* small records use up the entries first */
+  const uint64_t by_count = (uint64_t)p->count * p->cap / p->max_count; /* small records use up the entries first */
   f->load.buffer_size = p->cap;
   f->load.buffer_used = !f->full ? 0 : p->len > by_count ? p->len : by_count;
   const uint64_t rate = f->rc ? 0 : pacing_rate(&f->load); /* a failed store refuses writes instead */
@@ -322,19 +322,20 @@ static int front_write(struct store *s, const struct store_body *bodies, size_t 
                        size_t n_system, const struct wal_pos *marker) {
   struct front *f = front_of(s);
   size_t bytes = 0, largest = 0;
-  uint64_t ops = 0;
+  uint64_t ops = 0, most_ops = 0;
   for (size_t i = 0; i < n; i++) {
     bytes += bodies[i].n;
     ops += bodies[i].op_count;
     if (bodies[i].n > largest) largest = bodies[i].n;
+    if (bodies[i].op_count > most_ops) most_ops = bodies[i].op_count;
   }
   const bool fits = bytes - largest <= f->size.bytes / 2 && bytes <= MEMTABLE_MAX_BYTES / 2;
-  bool small = ops && !n_system && !f->read_only && (bytes <= f->size.bytes || fits) && ops <= f->size.ops &&
-               bodies_valid(bodies, n);
+  bool small = ops && !n_system && !f->read_only && (bytes <= f->size.bytes || fits) &&
+               (ops <= f->size.ops || (fits && ops - most_ops <= f->size.ops / 2)) && bodies_valid(bodies, n);
   pthread_mutex_lock(&f->mu);
   while (small && !f->rc && !memtable_fits(f->active, bytes, ops)) {
     if (!f->active->count)
-      small = memtable_grow(f->active, bytes) == DW_OK;
+      small = memtable_grow(f->active, bytes, (uint32_t)ops) == DW_OK;
     else if (f->busy)
       pthread_cond_wait(&f->moved, &f->mu);
     else if (f->full) /* nobody has come for it, and another one is full already */

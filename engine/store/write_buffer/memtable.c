@@ -28,6 +28,7 @@ struct memtable_size memtable_size_for(uint64_t bytes) {
 
 int memtable_init(struct memtable *p, const struct memtable_size *size) {
   p->size = *size;
+  p->max_count = size->ops;
   p->runs.enough = size->ops / 16 > SORT_OPS ? size->ops / 16 : SORT_OPS;
   p->entries = pages_new(size->ops * sizeof *p->entries);
   p->heads = pages_new(size->heads * sizeof *p->heads);
@@ -37,13 +38,24 @@ int memtable_init(struct memtable *p, const struct memtable_size *size) {
 void memtable_free(struct memtable *p) {
   runs_clear(&p->runs);
   run_bytes_unref(p->in);
-  pages_free(p->entries, p->size.ops * sizeof *p->entries);
+  pages_free(p->entries, p->max_count * sizeof *p->entries);
   pages_free(p->heads, p->size.heads * sizeof *p->heads);
 }
 
 void memtable_clear_runs(struct memtable *p) {
   runs_clear(&p->runs);
   p->sorted_len = p->sorted_count = 0;
+}
+
+/* No reader looks at the entries of an empty memtable. */
+static int resize_entries(struct memtable *p, uint32_t count) {
+  if (count == p->max_count) return DW_OK;
+  struct memtable_entry *entries = pages_new(count * sizeof *entries);
+  if (!entries) return dw_fail_nomem(count * sizeof *entries);
+  pages_free(p->entries, p->max_count * sizeof *entries);
+  p->entries = entries;
+  p->max_count = count;
+  return DW_OK;
 }
 
 void memtable_clear(struct memtable *p) {
@@ -57,8 +69,9 @@ void memtable_clear(struct memtable *p) {
     run_bytes_clear(p->in);
   }
   atomic_store_explicit(&p->visible, 0, memory_order_relaxed);
+  (void)resize_entries(p, p->size.ops); /* the larger array works too */
   if (little) {
-    pages_clear(p->entries, p->size.ops * sizeof *p->entries);
+    pages_clear(p->entries, p->max_count * sizeof *p->entries);
     pages_clear(p->heads, p->size.heads * sizeof *p->heads);
   } else {
     for (size_t i = 0; i < p->size.heads; i++) atomic_store_explicit(&p->heads[i], 0, memory_order_relaxed);
@@ -72,10 +85,12 @@ int memtable_ready(struct memtable *p) {
 }
 
 bool memtable_fits(const struct memtable *p, size_t bytes, uint64_t ops) {
-  return p->len + bytes <= p->cap && p->count + ops <= p->size.ops;
+  return p->len + bytes <= p->cap && p->count + ops <= p->max_count;
 }
 
-int memtable_grow(struct memtable *p, size_t bytes) {
+int memtable_grow(struct memtable *p, size_t bytes, uint32_t ops) {
+  const int rc = ops > p->max_count ? resize_entries(p, ops + p->size.ops) : DW_OK;
+  if (rc) return rc;
   struct run_bytes *in = run_bytes_new(bytes + p->size.bytes);
   if (!in) return dw_fail_nomem(bytes);
   run_bytes_unref(p->in);

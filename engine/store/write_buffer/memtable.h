@@ -38,8 +38,8 @@ struct memtable {
   struct run_bytes *in; /* the bytes; NULL if allocation failed when the memtable was cleared */
   size_t len, cap;      /* `cap` exceeds size.bytes after memtable_grow */
   struct memtable_entry *entries;
-  uint32_t count;
-  atomic_uint visible; /* the number of entries that readers may see */
+  uint32_t count, max_count; /* `max_count` exceeds size.ops after memtable_grow */
+  atomic_uint visible;       /* the number of entries that readers may see */
   atomic_uint *heads;
   struct runs runs; /* covers the first sorted_len bytes and sorted_count entries */
   size_t sorted_len;
@@ -59,9 +59,9 @@ void memtable_clear(struct memtable *);
 int memtable_ready(struct memtable *); /* allocates `in` if it is NULL; may return DW_NO_MEMORY */
 
 bool memtable_fits(const struct memtable *, size_t bytes, uint64_t ops);
-/* Enlarges an empty memtable to hold an oversized write of `bytes` in addition to its usual size. May return
+/* Enlarges an empty memtable to hold an oversized write in addition to its usual size. May return
  * DW_NO_MEMORY. */
-int memtable_grow(struct memtable *, size_t bytes);
+int memtable_grow(struct memtable *, size_t bytes, uint32_t ops);
 /* Appends the bodies, which must be valid and must fit, and makes them visible. Records value sizes in `large`,
  * which may be NULL. */
 void memtable_add(struct memtable *, const struct store_body *, size_t n, struct large_values *large);

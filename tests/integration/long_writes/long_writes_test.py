@@ -178,16 +178,36 @@ def a_script_ends_and_revives_no_key_although_keys_expire_all_the_time(node):
     assert (committed_ms - attempt_ms) / 10 < last_missing_ms - attempt_ms < committed_ms - attempt_ms, (attempt_ms, last_missing_ms, committed_ms)
 
 
-def a_blocking_command_moves_to_a_worker_unless_it_has_waited(node):
+def a_blocking_command_moves_to_a_worker_and_keeps_its_turn(node):
     node.start().pipeline(*(("RPUSH", key, *range(20000)) for key in ("first", "second")))
     before = info(node, "dw_long_writes")
     assert node.call("BLMPOP", 0, 1, "first", "LEFT", "COUNT", 19999)[1] == [str(i) for i in range(19999)]
     assert info(node, "dw_long_writes") == before + 1
-    with node.connect() as client:
-        client.send("BLMPOP 0 2 other later LEFT COUNT 19999")
-        await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"])
-        node.pipeline("SET other string", "RENAME second later")
-        assert len(client.reply()[1]) == 19999 and info(node, "dw_long_writes") == before + 1
+    with node.connect() as first, node.connect() as second, node.connect() as third:
+        for number, (client, count) in enumerate(((first, 19998), (second, 1), (third, 1)), 1):
+            client.send(f"BLMPOP 0 2 other later LEFT COUNT {count}")
+            await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"] == number)  # noqa: B023
+        assert node.pipeline("SET other string", "RENAME second later", "LPOP later")[-1] is None
+        assert first.reply()[1] + second.reply()[1] + third.reply()[1] == [str(i) for i in range(20000)]
+    assert info(node, "dw_long_writes") > before + 1
+
+
+def the_next_waiter_is_served_if_a_woken_long_command_fails(primary, follower):
+    """The worker waits until the push is applied, which takes longer than its timeout."""
+    primary.start("--mode", "sync", "--ack-timeout", "60s")
+    follower.start("--primary", primary.listen)
+    primary.await_followers(1)
+    primary.call("RPUSH", "source", *range(20000))
+    with primary.connect() as first, primary.connect() as second, primary.connect() as pusher:
+        first.send("DW.MODE SYNC 1 TIMEOUT 1000", "BLMPOP 0 1 jobs LEFT COUNT 20000").reply()
+        await_("the first client to wait", lambda: primary.redis.info("clients")["blocked_clients"] == 1)
+        second.send("BLPOP jobs 0")
+        await_("the second client to wait", lambda: primary.redis.info("clients")["blocked_clients"] == 2)
+        follower.freeze()
+        pusher.send("RENAME source jobs")
+        says(error_of(first), "nothing was written")
+        follower.thaw()
+        assert second.reply() == ["jobs", "0"] and primary.call("LLEN", "jobs") == 19999
 
 
 def a_blocking_command_waits_if_its_worker_finds_nothing(node):
@@ -368,7 +388,7 @@ play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_it
      a_result_in_a_diverged_file_can_be_replayed_and_erased, pipelined_pops_share_a_commit,
      a_pipelined_commit_waits_for_its_long_prepare, a_long_prepare_does_not_wait_for_a_later_one, a_key_that_expires_meanwhile_is_not_renewed,
      tokens_are_recorded_however_long_that_takes, a_part_in_doubt_follows_the_default_mode,
-     an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, a_blocking_command_moves_to_a_worker_unless_it_has_waited,
+     an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, a_blocking_command_moves_to_a_worker_and_keeps_its_turn,
      a_script_ends_and_revives_no_key_although_keys_expire_all_the_time, a_blocking_command_waits_if_its_worker_finds_nothing,
-     a_guarded_write_is_checked_again_after_its_worker,
+     a_guarded_write_is_checked_again_after_its_worker, the_next_waiter_is_served_if_a_woken_long_command_fails,
      large_combinations_and_removals_have_the_right_members)

@@ -30,11 +30,25 @@ COLLECTION_COMMAND(smove, VALUE_SET) {
   return rc ? rc : resp_int(e->reply, (long long)removed);
 }
 
+struct sample {
+  struct key_command *e;
+  uint64_t wanted, left;
+};
+
+/* Selection sampling, which makes every subset equally likely. */
+static int pop_by_chance(void *sample, struct slice member, struct slice no_value, bool *chosen) {
+  struct sample *s = sample;
+  (void)no_value;
+  *chosen = s->left && random_below(s->left--) < s->wanted;
+  s->wanted -= *chosen;
+  return *chosen ? key_reply_element(s->e, member) : DW_OK;
+}
+
 /* Replies with n members, which must not be more than the set has, and removes them. */
 static int pop_members(struct key_command *e, struct collection *c, uint64_t n) {
-  const bool clears = n > 1 && n == c->count;
-  int rc = DW_OK;
-  for (uint64_t i = 0; rc == DW_OK && i < n; i++) {
+  const bool clears = n > 1 && n == c->count, scans = !clears && map_erases_by_scan(c, n);
+  int rc = scans ? map_erase_chosen(c, n, pop_by_chance, &(struct sample){e, n, c->count}) : DW_OK;
+  for (uint64_t i = 0; rc == DW_OK && !scans && i < n; i++) {
     struct map_entry entry;
     rc = map_at(c, clears ? i : random_below(c->count), &entry);
     if (rc == DW_OK) rc = key_reply_element(e, entry.field);

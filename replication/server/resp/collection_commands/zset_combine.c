@@ -104,17 +104,17 @@ static int take_member(void *arg, struct slice member, double score) {
   return sort_buffer_add(&k->result, member, total, (struct slice){0});
 }
 
-static int take_set_member(void *arg, struct slice member, struct slice no_value) {
-  (void)no_value;
-  return take_member(arg, member, 1);
+static int take_field(void *arg, struct slice member, struct slice value) {
+  const struct combination *k = arg;
+  return take_member(arg, member, k->reading->c.type == VALUE_SET ? 1 : zset_score_of(value));
 }
 
 static int read_input(struct combination *k, struct input *in) {
   const struct zset_range all = zset_ranks(0, -1, false);
   uint64_t count;
   k->reading = in;
-  if (in->c.type == VALUE_ZSET) return zset_walk(&in->c, &all, take_member, k, &count);
-  const int rc = map_each(&in->c, take_set_member, k);
+  if (in->c.type == VALUE_ZSET && !map_is_scanned(&in->c)) return zset_walk(&in->c, &all, take_member, k, &count);
+  const int rc = map_each(&in->c, take_field, k);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 

@@ -187,6 +187,7 @@ static int remove_member(void *arg, struct slice member, double score) {
 
 int zset_remove_range(struct collection *c, const struct zset_range *r, zset_visit_fn visit, void *arg,
                       uint64_t *count) {
+  *count = 0;
   if (c->count > CLEAR_ABOVE) {
     int rc = zset_count(c, r, count);
     if (rc || !*count) return rc;
@@ -196,7 +197,7 @@ int zset_remove_range(struct collection *c, const struct zset_range *r, zset_vis
       return rc;
     }
   }
-  struct removal removal = {c, visit, arg, {.reverse = r->reverse}};
+  struct removal removal = {c, visit, arg, {.reverse = r->reverse, .scans = map_erases_by_scan(c, *count)}};
   return zset_end_run(c, &removal.run, zset_walk(c, r, remove_member, &removal, count));
 }
 

@@ -517,7 +517,6 @@ static int run_long(struct job *j, struct key_command *e) {
 }
 
 int job_run_movable(struct job *j, struct key_command *e) {
-  if (e->waiter && key_woken_by(e)) return job_run(j, e); /* on a worker, it would lose its place among the waiters */
   bool replied = false;
   int rc = check_conditions(j, e, &replied);
   if (rc || replied) return rc;

@@ -1,0 +1,115 @@
+"""Tests commands that change much of a large collection.   usage: large_removals_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan coverage lua
+
+import json
+import random
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+from markers import Markers, await_complete, erase
+from nodes import dabbawal
+from processes import await_
+from replays import diverge
+from scenes import play, says
+
+FEATURE = "rebuilt-collections"
+
+
+def heavy(count):
+    """Removing 300 such members, or moving as many list elements, is too much for one commit."""
+    return [f"{i:04}".ljust(100_000, ".") for i in range(count)]
+
+
+def add(node, command, key, elements):
+    for first in range(0, len(elements), 50):
+        node.call(command, key, *(word for i in range(first, first + 50) for word in [i] * (command == "ZADD") + [elements[i]]))
+
+
+def feed_of(node, *options):
+    return [json.loads(line) for line in dabbawal("feed", node.resp, "--no-follow", *options).splitlines() if line.startswith("{")]
+
+
+def removals_by_scan_match_a_model(node):
+    rng = random.Random(58)
+    names = [f"{rng.getrandbits(40):x}" * (1 if i % 50 else 40) for i in range(12000)]  # some are stored under their hash
+    scores = {name: rng.randrange(-20, 20) for name in names}
+    node.start().pipeline(("SADD", "s", *names), ("ZADD", "z", *(word for name in names for word in (scores[name], name))))
+    cursor, seen = node.restart().call("ZSCAN", "z", 0, "COUNT", 3000)
+    node.pipeline("MULTI", ("ZREM", "z", *names[:50]), ("ZADD", "z", 0, names[50], 0, "removed", -30, "kept"),
+                  "ZREMRANGEBYSCORE z (-5 5", "ZREMRANGEBYRANK z 10 2009", "ZPOPMAX z 2000", "EXEC")
+    members = ["kept", *sorted((name for name in names[51:] if not -5 < scores[name] <= 5), key=lambda name: (scores[name], name))]
+    members = members[:10] + members[2010:-2000]
+    assert node.call("ZRANGE", "z", 0, -1) == members and sorted(node.call("ZRANDMEMBER", "z", 99999)) == sorted(members)
+    assert {name for name, score in zip(names, node.call("ZMSCORE", "z", *names), strict=True) if score} == set(members[1:])
+    while cursor != "0":
+        cursor, more = node.call("ZSCAN", "z", cursor, "COUNT", 3000)
+        seen += more
+    assert set(members[1:]) <= set(seen)
+    popped = node.call("SPOP", "s", 6000)
+    assert sorted(popped + node.call("SMEMBERS", "s")) == sorted(names)
+    assert 2000 < len(set(popped) & set(sorted(names)[:6000])) < 4000
+
+
+def ordered_reads_see_the_changes_of_their_transaction(node):
+    elements = [str(i) for i in range(40000)]
+    node.start().call("RPUSH", "l", *elements)
+    assert node.pipeline("RPOP l 10000", "LPOP l 10000") == [elements[:29999:-1], elements[:10000]]
+    elements[15000] = "changed"
+    assert node.pipeline("MULTI", "LSET l 5000 changed", "LPOP l 19000", "EXEC")[-1][1] == elements[10000:29000]
+
+
+def a_rebuilt_set_is_whole_on_followers_and_in_the_feed(primary, follower):
+    members = heavy(350)
+    primary.start()
+    follower.start("--primary", primary.listen)
+    primary.await_followers(1, counting=False)
+    add(primary, "ZADD", "z", members)
+    primary.call("EXPIRE", "z", 9999)
+    dabbawal("consumer", "create", primary.resp, "reader")
+    assert primary.pipeline("MULTI", "ZADD z 999 new", "ZREMRANGEBYRANK z 1 347", "EXEC")[-1] == [1, 347]
+    kept = [members[0], *members[348:350], "new"]
+    reset, *listed = [change for change in feed_of(primary, "--consumer", "reader") if change.get("op") == "zremrangebyrank"]
+    assert reset["reset"] and sorted(change["member"] for change in listed if change["unchanged"]) == kept
+    follower.await_lsn("applied_lsn", primary.set("end", 1))
+    assert follower.pipeline("ZRANGE z 0 -1", "ZRANK z new") == [kept, 3] and follower.call("TTL", "z") > 0
+
+
+def a_removal_may_exceed_the_size_of_a_commit(node):
+    members = heavy(1400)
+    add(node.start(), "ZADD", "z", members)
+    assert node.call("ZREMRANGEBYRANK", "z", 1, -2) == 1398
+    assert node.call("ZRANGE", "z", 0, -1) == sorted(node.call("ZRANDMEMBER", "z", 9)) == [members[0], members[-1]]
+
+
+def a_crash_leaves_the_old_list(node):
+    elements = heavy(600)
+    add(node.start(), "RPUSH", "l", elements)
+    script = "redis.call('LINSERT', 'l', 'BEFORE', ARGV[1], 'new') redis.log(redis.LOG_WARNING, 'inserted') while true do end"
+    with node.connect() as client:
+        client.send(("EVAL", script, 0, elements[300]))
+        node.await_log("inserted")
+        node.kill()
+    assert node.start().pipeline("LLEN l", "LINDEX l 300") == [600, elements[300]]
+    await_("the cleanup", lambda: node.set("written", 1) and node.redis.info("stats")["dw_cleanup_collections"] == 1)
+    node.call("LTRIM", "l", 200, 399)
+    says(node.status()["features"], FEATURE)
+    assert node.call("LRANGE", "l", 0, -1) == elements[200:400]
+
+
+def a_replay_names_a_rebuild_and_an_erasure_finds_both_copies(old, new):
+    markers, members = Markers(), heavy(300)
+    add(old.start("--node-id", 1), "SADD", "s", members)
+    old.call("SADD", "s", markers["kept"], "other")
+    file = diverge(old.stop(), new, lambda node: node.call("SREM", "s", *members))
+    new.call("SREM", "s", "other")
+    says(dabbawal("diverged", "replay", file, "--to", new.resp), '"s": cannot fully replay 1 commands: srem')
+    assert new.pipeline(("SREM", "s", *members), "SMEMBERS s") == [300, [markers["kept"]]]
+    erase(new, "s")
+    await_complete(new)
+    assert not markers.find(old.dir) and not markers.find(new.dir)
+
+
+play(removals_by_scan_match_a_model, ordered_reads_see_the_changes_of_their_transaction, a_crash_leaves_the_old_list,
+     a_rebuilt_set_is_whole_on_followers_and_in_the_feed, a_removal_may_exceed_the_size_of_a_commit,
+     a_replay_names_a_rebuild_and_an_erasure_finds_both_copies)
