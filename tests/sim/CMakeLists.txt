@@ -6,7 +6,7 @@ set(sim_objects $<TARGET_OBJECTS:dw_sim_objects> $<TARGET_OBJECTS:dw_wal> $<TARG
   $<FILTER:$<TARGET_OBJECTS:dw_replication>,EXCLUDE,net/transport|net/listener|s3/bucket_s3|replication/failover/[^m]>)
 add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
-set(sim_wraps -Wl,--wrap=request_wait,--wrap=pipeline_wait_moved,--wrap=thread_pool_schedule_at) # for erasure/sim_task.c
+set(sim_wraps -Wl,--wrap=request_wait,--wrap=pipeline_wait_moved,--wrap=thread_pool_schedule_at,--wrap=thread_pool_schedule) # for sim_task.c and sim_workers.c
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS} ${sim_wraps})
 if(DW_SANITIZE)
   target_link_libraries(dw_sim PRIVATE dw_sanitizer_hooks)
@@ -64,6 +64,9 @@ dw_sim_test(regions 30000001 ${region_seeds})
 dw_sim_test(collections 50000001 ${collection_seeds})
 # The seeds from 60000000 on have a reader of the change feed.
 dw_sim_test(feed 60000001 ${collection_seeds})
+# In the second half of those two ranges, many of the changes are long writes.
+dw_sim_test(long_writes 55000001 ${collection_seeds})
+dw_sim_test(long_writes_feed 65000001 ${collection_seeds})
 # The seeds from 70000000 on run three linked clusters.
 dw_sim_test(links 70000001 ${link_seeds})
 # The seeds from 80000000 on move money between three clusters with two-phase commit.

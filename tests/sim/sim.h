@@ -91,6 +91,7 @@ struct plan {
   bool counters;        /* sim_count.c */
   bool expiry;          /* sim_expiry.c */
   uint32_t element_bytes; /* sim_collections.c; 0: there are no collections */
+  bool long_writes;
   uint32_t cleanup_work;  /* the size of the cleanup's steps */
   bool feed;            /* sim_feed.c */
   bool news;            /* sim_news.c */
@@ -518,10 +519,12 @@ bool expiry_converged(struct world *);
 void collections_plan(struct world *);
 void collections_start(struct world *);
 bool collections_is(const struct wal_op *); /* the primary builds the operation, so the writer does not know it */
-struct wreq *collections_cleaned(struct world *, const struct wal_commit *); /* for a commit of the cleanup; else NULL */
+struct wreq *collections_cleaned(struct world *, const struct wal_commit *); /* for a commit of the cleanup, or a staged one; else NULL */
 void collections_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, const struct wal_commit *); /* as exactly_commit */
 void collections_look(struct world *, struct sim_node *); /* after anything it did */
 bool collections_converged(struct world *);
+void workers_start(struct world *); /* sim_workers.c; NULL if the seed has no long writes */
+void workers_node_gone(struct sim_node *); /* before its engine is closed */
 
 /* sim_feed.c */
 void feed_start(struct world *);

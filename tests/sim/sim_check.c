@@ -381,12 +381,14 @@ void check_pending(struct world *w) {
     struct sim_node *n = &w->node[q->node];
     if (q->state != WRITE_PENDING || !node_up(n) || n->life != q->life) continue;
     uint32_t timeout = q->wo.timeout_ms ? q->wo.timeout_ms : w->plan.opt.ack_timeout_ms;
+    if (w->plan.long_writes && q->change) timeout = 4 * timeout + 10000; /* it does not run while the worker does */
     if (n->freeze_ns && n->freeze_ns + timeout * MS + LATE_NS > w->now) continue; /* it could not answer */
     /* What is being written to the log just then is answered when the disk is, and semi-sync waits from then on. */
     if (n->hung_ns || (n->answers_ns && n->answers_ns + timeout * MS + LATE_NS > w->now)) continue;
     /* Semi-sync waits from when it is logged on, and a write that can't be decided yet may hold that up. */
     const dw_mode mode = q->wo.mode ? q->wo.mode : w->plan.opt.mode;
-    const bool held_up = w->plan.exact || w->members; /* there, by a switchover that waits for a pending record */
+    const bool held_up =
+        w->plan.exact || w->plan.long_writes || w->members; /* there, by a switchover that waits for a pending record */
     const uint64_t queued = held_up && (mode == DW_SEMI_SYNC || w->plan.tuned) ? timeout * MS + LATE_NS : 0;
     if (node_mono(n) > q->at_mono + timeout * MS + LATE_NS + queued)
       world_violation(w, n, "every write is answered", "write %u has waited %.3f s, its time-out is %u ms", q->id,

@@ -3,18 +3,23 @@
  * Each write puts a unique value, by which the model recognizes its commit, and changes one collection through the
  * engine's own code. The model applies the same change to a plain array in each history. A pop must take the elements
  * that the model takes, and every node must show the model's elements at its applied position. At the end, the stores
- * must hold no record of a deleted collection. */
+ * must hold no record of a deleted collection.
+ *
+ * In some seeds, half of the changes are long writes. Their workers pause, stage parts and rebuild collections. */
 #include <stdlib.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/collections/list.h"
 #include "engine/collections/peek.h"
+#include "engine/collections/records.h"
 #include "engine/collections/zset.h"
+#include "engine/commit/pipeline.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/format_key.h"
-#include "engine/conditional/conditional_write.h"
+#include "engine/conditional/long_write.h"
 #include "tests/sim/sim.h"
 #include "wal/base/status.h"
 
@@ -44,6 +49,9 @@ struct sim_change {
   enum change_kind kind;
   unsigned key, n;
   uint32_t text_bytes;
+  bool is_long;
+  unsigned pauses; /* of its worker, before it saves the collection */
+  struct write_stream stream;
   struct item item[MAX_CHANGED]; /* to add; a pop from a hash removes these names */
   uint32_t taken[MAX_CHANGED];   /* the values that the primary has popped */
   struct sim_items after;        /* the collection after the write's commit */
@@ -55,6 +63,7 @@ void collections_plan(struct world *w) {
   if (p->feed ? w->seed % 2 : w->seed / SEEDS != FIRST_SEED / SEEDS) return;
   w->r_collections = rng_make(w->seed, 31);
   p->newer = true;
+  p->long_writes = w->seed % SEEDS >= SEEDS / 2;
   p->element_bytes = (uint32_t)PICK(&w->r_collections, 8, 100, MAX_TEXT_BYTES);
   p->cleanup_work = (uint32_t)PICK(&w->r_collections, 20, 60, SWEEP_STEP_WORK);
 }
@@ -119,13 +128,28 @@ static int pop_element(struct collection *c, struct sim_change *x, unsigned i) {
   return c->type == VALUE_ZSET ? zset_erase(c, &entry) : map_erase(c, &entry);
 }
 
+/* These collections are too small for the engine to do this by itself. */
+static int take_long(struct collection *c, const struct sim_change *x) {
+  dw_engine *e = write_view_engine(c->keyspace.log);
+  int rc = DW_OK;
+  if (x->kind == REPLACE && c->large) rc = collection_stage(c);
+  if (x->kind == POP && c->id_n && collection_may_rebuild(c, 0)) rc = collection_rebuild(c);
+  for (unsigned i = 0; rc == DW_OK && i < x->pauses && (rc = write_view_step(c->keyspace.log)) == DW_OK; i++) {
+    engine_lock(e);
+    pipeline_wait_moved(e, 0);
+    engine_unlock(e);
+  }
+  return rc;
+}
+
 static int change(struct collection *c, struct sim_change *x) {
   int rc = DW_OK;
   if (x->kind == RENAME) return c->exists ? collection_rename(c, NS_USER, key_of(x->key ^ 1), DID_RENAME) : DW_OK;
   if (x->kind == REPLACE) collection_clear(c);
   for (unsigned i = 0; rc == DW_OK && i < x->n; i++)
     rc = x->kind == POP ? pop_element(c, x, i) : add_element(c, x, x->item[i]);
-  return rc ? rc : collection_save(c, DID_RESTORE);
+  if (rc == DW_OK && x->is_long) rc = take_long(c, x);
+  return rc ? rc : collection_save(c, c->is_copy ? DID_LPOP : DID_RESTORE);
 }
 
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
@@ -137,6 +161,10 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK) rc = change(&c, x);
   collection_close(&c);
   return rc;
+}
+
+static int decide_on_worker(void *arg, struct write_view *v, dw_batch *out) {
+  return write_view_run_long(v, out, decide, arg);
 }
 
 /* ---- the model's side ---------------------------------------------------------------------------- */
@@ -169,14 +197,17 @@ static bool is_internal(const struct wal_op *op) {
 }
 
 bool collections_is(const struct wal_op *op) {
-  if (op->key[0] == NS_CLUSTER) return format_key_is(op) || format_key_feature(op) == BLOCK_FEATURE_COLLECTIONS;
+  if (op->key[0] == NS_CLUSTER)
+    return format_key_is(op) || format_key_feature(op) & (BLOCK_FEATURE_COLLECTIONS | BLOCK_FEATURE_STAGED_RESULTS |
+                                                          BLOCK_FEATURE_REBUILT_COLLECTIONS);
   return is_internal(op) || (op->key[0] == NS_USER && op->klen == 2 && op->key[1] - (unsigned)'A' < SIM_COLLECTIONS);
 }
 
 struct wreq *collections_cleaned(struct world *w, const struct wal_commit *c) {
   struct wal_op op;
   for (size_t off = 0; body_next_op(c->body, c->body_bytes, &off, &op) == DW_OK;)
-    if (op.type != OP_DELETE || !is_internal(&op)) return NULL;
+    if (w->plan.long_writes ? op.key[0] == NS_USER || !collections_is(&op) : op.type != OP_DELETE || !is_internal(&op))
+      return NULL;
   struct wreq *q = calloc(1, sizeof *q);
   *q = (struct wreq){.w = w, .id = ++w->next_req, .node = -1, .newer = true, .state = WRITE_DOUBT, .next = w->reqs};
   w->st.cleaned += c->op_count;
@@ -304,12 +335,18 @@ static void write_one(struct world *w, struct sim_node *n) {
     x->item[i] =
         (struct item){(uint32_t)rng_below(r, MAX_ITEMS), (uint32_t)rng_below(r, 256) << 24 | (q->id * MAX_CHANGED + i)};
   q->op[q->ops++] = (struct sim_op){.key = (uint8_t)rng_below(r, SIM_KEYS), .value = model_value_new(w, 24)};
+  x->is_long = w->plan.long_writes && rng_percent(r, 50);
+  if (x->is_long) x->pauses = (unsigned)PICK(r, 0, 1, 3, 100);
   model_request(w, q);
   dw_batch *b = dw_batch_create();
   int rc = workload_add(w, q->op, q->ops, b);
   workload_expect(w, n, q);
+  if (w->plan.long_writes) write_source_of_thread.stream = &x->stream;
   if (rc == DW_OK)
-    rc = conditional_write_async(n->e, &q->wo, b, &(struct conditional_write){decide, x}, false, workload_answered, q);
+    rc =
+        conditional_write_async(n->e, &q->wo, b, &(struct conditional_write){x->is_long ? decide_on_worker : decide, x},
+                                false, workload_answered, q);
+  write_source_of_thread.stream = NULL;
   dw_batch_destroy(b);
   if (rc) workload_refused(w, n, q, rc);
   node_kick(w, n);
@@ -333,5 +370,6 @@ static void collections_event(struct world *w, struct sim_node *none, void *arg)
 }
 
 void collections_start(struct world *w) {
+  workers_start(w->plan.long_writes ? w : NULL);
   if (w->plan.element_bytes) world_at(w, w->now + 75 * MS, NULL, collections_event, NULL);
 }

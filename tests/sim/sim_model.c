@@ -288,7 +288,8 @@ static void decode(struct sim_node *n, struct rec *r, struct wal_block *b) {
                       (unsigned long long)r->first_lsn + i);
     r->who[i] = q;
     q->rec = r;
-    const bool known = q->has_put && !q->step; /* deletes may be of several */
+    const bool known = q->has_put && !q->step &&            /* deletes may be of several */
+                       !(w->plan.long_writes && q->change); /* it may wait for a worker */
     if (known && q->sent <= n->logged)
       world_violation(w, n, "one order", "write %u is logged behind one that was queued later", q->id);
     if (known) n->logged = q->sent;

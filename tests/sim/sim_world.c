@@ -330,6 +330,7 @@ static void gone(struct world *w, struct sim_node *n) {
   n->state = NODE_CLOSING;
   n->life++;
   erasure_node_gone(n);
+  workers_node_gone(n);
 }
 
 /* What had been asked of it may still have been done while it closed. */

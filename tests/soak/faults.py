@@ -1,5 +1,6 @@
 """The faults. Each is a step; see schedule.py."""
 
+import contextlib
 import errno
 import glob
 import os
@@ -9,9 +10,9 @@ import time
 from actions import rebuild, switch_over_to
 from checks import status_tells_the_truth
 from clients import pause, resume
-from nodes import attempt, faked_clock
+from nodes import Refused, attempt, faked_clock
 from schedule import step
-from violations import need
+from violations import WRITES, need, verify
 from world import PRIMARY
 
 
@@ -35,6 +36,27 @@ def crash(world, region, rng):
         if rng.random() < 0.7:
             region.mark()  # the other two must take writes without it
         world.start(node)
+
+
+@step
+def crash_in_large_removal(world, region, rng):
+    """The primary dies while it rebuilds a sorted set, or just afterwards."""
+    key, members = "large:removal", [f"{n:04}".ljust(40_000, ".") for n in range(640)]
+    for first in range(0, len(members), 20):
+        region.write(("ZADD", key, *(word for member in members[first:first + 20] for word in (0, member))))
+    primary = world.until("a primary", region.primary)
+    counts = {len(members), 40}
+    with primary.connect() as client:
+        client.send(("ZREMRANGEBYRANK", key, 40, -1))
+        time.sleep(rng.uniform(0, 1))
+        world.kill(primary)
+        with contextlib.suppress(OSError, Refused):
+            counts = {len(members) - client.reply()}
+    world.start(primary)
+    region.mark()
+    left, = region.write(("ZRANGE", key, 0, -1))
+    verify(WRITES, len(left) in counts and left == members[:len(left)], f"a removal has left {len(left)} members, not one of {counts}")
+    region.write(("DEL", key))
 
 
 @step

@@ -10,7 +10,7 @@
 #define DW_SIM_ERASURE_H
 
 #include "dabbawal_erasure.h"
-#include "tests/sim/erasure/sim_task.h"
+#include "tests/sim/sim_task.h"
 
 #define ERASURE_FIRST_SEED 130000000ull
 #define ERASURE_SEEDS 10000000ull

@@ -1,5 +1,5 @@
 /* See sim_task.h. The linker redirects three production functions to this file (tests/sim/CMakeLists.txt). */
-#include "tests/sim/erasure/sim_task.h"
+#include "tests/sim/sim_task.h"
 
 #include "engine/commit/request.h"
 #include "engine/core/internal.h"
@@ -106,11 +106,15 @@ static void poll_event(struct world *w, struct sim_node *n, void *arg) {
   if (t->node) world_at(w, w->now + rng_skewed(&w->r_sched, 20000, 20 * MS), n, poll_event, t);
 }
 
-void task_start(struct sim_task *t, struct sim_node *n, void (*run)(struct sim_node *)) {
+void task_create(struct sim_task *t, struct sim_node *n, void (*run)(struct sim_node *)) {
   *t = (struct sim_task){.node = n, .run = run};
   sem_init(&t->resumed, 0, 0);
   sem_init(&t->paused, 0, 0);
   if (pthread_create(&t->thread, NULL, task_main, t)) world_violation(n->w, n, "simulator", "cannot start a thread");
+}
+
+void task_start(struct sim_task *t, struct sim_node *n, void (*run)(struct sim_node *)) {
+  task_create(t, n, run);
   poll_event(n->w, n, t);
 }
 

@@ -25,6 +25,7 @@ struct sim_task {
 /* Returns true if the node can run a task, or continue one, now. */
 bool task_may_run(const struct sim_node *);
 void task_start(struct sim_task *, struct sim_node *, void (*run)(struct sim_node *));
+void task_create(struct sim_task *, struct sim_node *, void (*run)(struct sim_node *)); /* only task_abort runs it */
 /* Runs code that waits for no write. That needs no thread. */
 void task_run_directly(struct sim_node *, void (*run)(struct sim_node *));
 /* Ends the task, if it is in progress, before its node's engine is closed. */
