@@ -77,7 +77,6 @@ static int finish_collection(struct change_reader *r, struct change *c) {
   const int rc = collection_parse(m, &c->head, &c->value);
   if (rc) return rc;
   if (!m->large) c->records = c->value;
-  if (m->rebuilt) c->records = (struct slice){0}; /* they are only the last part of the copy */
   c->kind = m->type == VALUE_SPLIT ? CHANGE_SPLIT_STRING : CHANGE_COLLECTION;
   c->value = c->old_key = (struct slice){0};
   c->old_ns = 0;

@@ -12,7 +12,7 @@
 #include "engine/expiry/ttl.h"
 #include "wal/base/status.h"
 
-enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2, FLAG_COUNTED = 4 /* see tree_counts.c */, FLAG_REBUILT = 8 };
+enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2, FLAG_COUNTED = 4 /* see tree_counts.c */, FLAG_REBUILT = 8, FLAG_MOVED = 16 };
 
 #define METADATA_HEAD_BYTES (3 + (5 + COLLECTION_STATE_FIELDS) * VARINT64_BYTES)
 
@@ -49,6 +49,7 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
     return collection_damaged(c);
   c->complete = flags & FLAG_COMPLETE;
   c->rebuilt = flags & FLAG_REBUILT;
+  c->moved = flags & FLAG_MOVED;
   *value = in;
   if (!c->large) return DW_OK;
   if (c->type == VALUE_ZSET && !(flags & FLAG_COUNTED)) c->state[STATE_COUNTS_GENERATION]++;
@@ -130,8 +131,9 @@ static int put_metadata(struct collection *c, uint64_t deadline_ms) {
   size_t n = 0;
   while (fields && !c->state[fields - 1]) fields--;
   bytes[n++] = (uint8_t)c->operation;
-  bytes[n++] = (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0) |
-                         (c->rebuilt ? FLAG_REBUILT : 0) | (c->large && c->type == VALUE_ZSET ? FLAG_COUNTED : 0));
+  bytes[n++] =
+      (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0) | (c->rebuilt ? FLAG_REBUILT : 0) |
+                (c->moved ? FLAG_MOVED : 0) | (c->large && c->type == VALUE_ZSET ? FLAG_COUNTED : 0));
   n += varint64_put(bytes + n, c->count);
   n += varint64_put(bytes + n, c->previous_count);
   n += varint64_put(bytes + n, c->large ? c->renewed_ms : c->put_records);
@@ -163,9 +165,11 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   const bool empty = !c->count && c->type != VALUE_STREAM;
   if (empty && !c->exists) return DW_OK;
   int rc = records_cost(c) >= REBUILD_COST ? collection_consider_rebuild(c, operation) : DW_OK;
+  c->rebuilt = c->is_copy && c->id_n;
+  c->moved = c->rebuilt && c->has_moved;
+  if (rc == DW_OK && c->rebuilt) rc = collection_stage_part(c);
   if (rc) return rc;
   c->operation = operation;
-  c->rebuilt = c->is_copy && c->id_n;
   c->complete = !c->id_n;
   c->previous_count = c->saved_count;
   c->put_records = c->large ? 0 : c->unsaved_records;
@@ -176,7 +180,7 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   c->saved_bytes = c->bytes;
   c->unsaved_records = 0;
   c->exists = !empty;
-  c->may_stage = c->is_copy = false;
+  c->may_stage = c->is_copy = c->has_moved = false;
   rc = batch_check_key(c->key.data, c->key.n);
   if (rc == DW_OK && c->rebuilt) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_REBUILT_COLLECTIONS);
   if (rc == DW_OK) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_COLLECTIONS);

@@ -67,6 +67,7 @@ struct collection {
   enum collection_operation operation;
   bool complete;           /* its commit holds all of the collection's records */
   bool rebuilt;            /* it was copied to a new id, so its commit does not show what has changed */
+  bool moved;              /* if rebuilt: the command has moved elements of the list */
   uint64_t previous_count; /* the count before the command */
   uint64_t put_records;    /* if small: bit i is set if the command wrote record i */
   uint64_t renewed_ms;     /* if large: the expiry time that the command has postponed or removed, or 0 */
@@ -85,6 +86,7 @@ struct collection {
   struct record_changes changes;
   uint8_t *staged_keys; /* a Bloom filter of the records that this handle has staged, or NULL */
   bool is_copy;         /* becomes `rebuilt` if a part is staged */
+  bool has_moved;       /* becomes `moved` */
   bool stays_in_place;  /* a rebuild has been ruled out */
   uint64_t stored_reads;
   struct read_ahead *ahead; /* or NULL */

@@ -61,7 +61,7 @@ int collection_copy(struct collection *to, struct collection *from) {
   const bool is_staged = to->may_stage && v && (from->count > STAGE_RECORDS || from->bytes > STAGE_BYTES) &&
                          write_view_may_stage(v, to->key.data, to->key.n);
   if (is_staged && !write_view_on_worker(v)) return write_view_expect_long(v);
-  if (is_staged && records_may_scan(from)) return copy_stored_records(to, from);
+  if (is_staged && records_may_scan(from, from->count)) return copy_stored_records(to, from);
   if (!is_staged && from->bytes + from->count * MIN_LOGGED_BYTES > DW_MAX_BATCH_BYTES)
     return dw_fail(DW_INVALID,
                    "the copy would exceed the size limit of a batch, %u bytes. It cannot be written in parts if the "

@@ -49,6 +49,7 @@ static int put_item(struct collection *c, uint64_t index, struct slice element) 
 static int move_item(struct collection *c, uint64_t from, uint64_t to) {
   struct slice element;
   const int rc = list_get(c, from, &element);
+  c->has_moved = true;
   return rc ? rc : put_item(c, to, element);
 }
 
@@ -116,6 +117,7 @@ static int remove_from(struct collection *c, enum list_end end, const uint64_t *
       removed++;
       c->bytes -= element.n;
     } else {
+      c->has_moved = true;
       rc = put_item(c, left ? i + removed : i - removed, element);
     }
   }

@@ -125,7 +125,7 @@ static int visit_record(void *visitor, struct slice key, struct slice value) {
 }
 
 bool map_is_scanned(const struct collection *c) {
-  return c->count >= SCAN_MIN_FIELDS && records_may_scan(c);
+  return c->count >= SCAN_MIN_FIELDS && records_may_scan(c, 0);
 }
 
 int map_each(struct collection *c, map_visit_fn visit, void *arg) {
@@ -238,7 +238,7 @@ struct erasing {
 };
 
 bool map_erases_by_scan(const struct collection *c, uint64_t count) {
-  return count >= SCAN_MIN_FIELDS && count * SCANNED_PER_ERASE >= c->count && records_may_scan(c);
+  return count >= SCAN_MIN_FIELDS && count * SCANNED_PER_ERASE >= c->count && records_may_scan(c, count);
 }
 
 static int erase_if_chosen(void *erasing, struct slice key, struct slice value) {

@@ -37,6 +37,19 @@ static int copy_unchanged(void *arg, struct slice key, struct slice value) {
   return record_changes_find(x->changes, key) ? DW_OK : records_put_copy(x->to, key, value);
 }
 
+/* The parts after the mark hold what one commit would have held, so that `diverged replay` can repeat the command. */
+static int repeat_changes(struct collection *c, const struct record_changes *t) {
+  const struct record_change *entries = t->index.entries;
+  int rc = records_delete(c, (struct slice){&(uint8_t){RECORD_COPY_END}, 1});
+  if (rc == DW_OK) rc = collection_stage_part(c);
+  for (size_t i = 0; rc == DW_OK && i < t->index.count; i++) {
+    const struct record_change *e = &entries[i];
+    const uint8_t *bytes = t->bytes.data + e->at;
+    rc = records_change(c, e->does, (struct slice){bytes, e->klen}, &(struct slice){bytes + e->klen, e->vlen}, 1);
+  }
+  return rc;
+}
+
 int collection_rebuild(struct collection *c) {
   records_end_read_ahead(c);
   struct collection old = *c;
@@ -45,7 +58,7 @@ int collection_rebuild(struct collection *c) {
   c->may_stage = c->is_copy = true;
   int rc = collection_stage_part(c);
   if (rc == DW_OK) rc = records_scan(&old, 0, UINT8_MAX - 1, copy_unchanged, &(struct copying){c, &old.changes});
-  if (rc == DW_OK) rc = record_changes_each_put(&old.changes, records_put_copy, c);
+  if (rc == DW_OK) rc = repeat_changes(c, &old.changes);
   record_changes_free(&old.changes);
   return rc;
 }

@@ -29,4 +29,7 @@ int record_changes_add(struct record_changes *, uint8_t does, struct slice key, 
 int record_changes_each_put(const struct record_changes *, record_visit_fn visit, void *arg);
 void record_changes_free(struct record_changes *);
 
+/* records.c. Adds a change of a large collection, and stages or rebuilds it if that is due. */
+int records_change(struct collection *, uint8_t does, struct slice key, const struct slice *parts, size_t count);
+
 #endif

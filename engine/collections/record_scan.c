@@ -8,8 +8,9 @@
 #include "engine/read/snapshot.h"
 #include "engine/store/store.h"
 
-#define ORDERED_READS 256  /* after this many in one direction, an iterator serves the next ones */
-#define STEPS_PER_READ 12u /* more cost as much as a lookup */
+#define ORDERED_READS 256   /* after this many in one direction, an iterator serves the next ones */
+#define STEPS_PER_READ 12u  /* more cost as much as a lookup */
+#define OPS_PER_LOOKUP 100u /* that find_saved can pass in the same time */
 
 struct stored_records {
   dw_snapshot *snapshot;
@@ -45,8 +46,9 @@ bool keyspace_has_iterators(const struct keyspace *k) {
 
 /* ---- all records ----------------------------------------------------------------------------------- */
 
-bool records_may_scan(const struct collection *c) {
-  return c->id_n && !c->changes.index.count && keyspace_has_iterators(&c->keyspace);
+bool records_may_scan(const struct collection *c, uint64_t lookups) {
+  return c->id_n && !c->changes.index.count && keyspace_has_iterators(&c->keyspace) &&
+         (!is_written(c) || c->keyspace.out->ops <= lookups * OPS_PER_LOOKUP);
 }
 
 /* Collects what earlier commands of the same transaction or script have changed. */

@@ -165,7 +165,7 @@ int records_get(struct collection *c, struct slice key, struct slice *value) {
   return rc;
 }
 
-static int change_large(struct collection *c, uint8_t does, struct slice key, const struct slice *parts, size_t count) {
+int records_change(struct collection *c, uint8_t does, struct slice key, const struct slice *parts, size_t count) {
   const struct record_changes *t = &c->changes;
   const int rc = record_changes_add(&c->changes, does, key, parts, count);
   if (rc || (t->index.count < STAGE_RECORDS && t->bytes.len < STAGE_BYTES)) return rc;
@@ -174,7 +174,7 @@ static int change_large(struct collection *c, uint8_t does, struct slice key, co
 
 int records_put(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
   const int rc = c->keyspace.log ? write_view_step(c->keyspace.log) : DW_OK;
-  return rc ? rc : c->large ? change_large(c, CHANGE_PUT, key, parts, count) : put_inline(c, key, parts, count);
+  return rc ? rc : c->large ? records_change(c, CHANGE_PUT, key, parts, count) : put_inline(c, key, parts, count);
 }
 
 int records_put_copy(void *collection, struct slice key, struct slice value) {
@@ -184,7 +184,7 @@ int records_put_copy(void *collection, struct slice key, struct slice value) {
 int records_delete(struct collection *c, struct slice key) {
   struct slice old;
   struct place p;
-  if (c->large) return change_large(c, CHANGE_DELETE, key, NULL, 0);
+  if (c->large) return records_change(c, CHANGE_DELETE, key, NULL, 0);
   if (!find_inline(c, key, &old, &p)) return DW_OK;
   const uint64_t before = p.bit - 1;
   c->unsaved_records = (c->unsaved_records & before) | (c->unsaved_records >> 1 & ~before);
@@ -192,7 +192,7 @@ int records_delete(struct collection *c, struct slice key) {
 }
 
 int records_put_and_delete(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
-  return c->large ? change_large(c, CHANGE_PUT | CHANGE_DELETE, key, parts, count) : records_delete(c, key);
+  return c->large ? records_change(c, CHANGE_PUT | CHANGE_DELETE, key, parts, count) : records_delete(c, key);
 }
 
 void records_free(struct collection *c) {

@@ -19,6 +19,7 @@ enum record_kind {
   RECORD_LONG_FIELD = 'h', /* map.c */
   RECORD_SLOT = 's',       /* map.c */
   RECORD_ITEM = 'i',       /* list.c */
+  RECORD_COPY_END = 'm',   /* rebuild.c; is only ever deleted */
   RECORD_PIECE = 'p',      /* split_string.c */
   RECORD_COUNTS = 'c',     /* tree_counts.c */
   RECORD_PAGE = 't'        /* tree.c. Streams use upper-case letters */
@@ -31,7 +32,7 @@ int records_get(struct collection *, struct slice key, struct slice *value);
  * is possible only if the keyspace has iterators, and for a large collection without unsaved changes. `visit` may
  * change the collection, but the scan does not see that. The last kind must be below 255. Returns the first error of
  * `visit`. */
-bool records_may_scan(const struct collection *);
+bool records_may_scan(const struct collection *, uint64_t lookups); /* the least number that the scan replaces */
 typedef int (*record_visit_fn)(void *arg, struct slice key, struct slice value);
 int records_scan(const struct collection *, uint8_t first_kind, uint8_t last_kind, record_visit_fn visit, void *arg);
 /* Stores the concatenation of `count` parts. Call records_make_room first, unless the value is no larger than before.

@@ -46,6 +46,7 @@ int key_waits_decided(dw_engine *e, struct key_wait *w, bool woken, enum wait_ou
     w->user = r->user;
     const int rc = wait_table_add(t, w);
     if (rc) return rc == DW_CLOSED ? DW_OK : rc;
+    if (w->woken_by) wait_table_note_databases(t); /* it was out of its queues for a while, and has read only one key */
   }
   r->decide = decide_nothing;
   r->fn = ignore_result;

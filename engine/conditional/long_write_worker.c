@@ -80,7 +80,7 @@ static int take_lock(struct write_view *v, const struct key_lock *lock, const ui
   for (bool busy = true; rc == DW_OK && busy;) {
     busy = false;
     if (long_write_begin_reading(v)) rc = try_lock(x, v->worker, *lock, &busy);
-    if (logged_key) needed = last_write(x, lock, logged_key);
+    if (logged_key) needed = greatest(v->worker->awaited_lsn, last_write(x, lock, logged_key));
     long_write_end_reading(v);
     if (rc == DW_OK)
       rc = busy ? await_progress(v, NULL, &until_ns, "a long command or script that is using one of the keys")
@@ -155,7 +155,7 @@ static void build_block(dw_engine *e, struct long_write *w) {
 void long_write_work(dw_engine *e, struct long_write *w) {
   C_LOCALE_GUARD;
   struct write_view v = {.e = e, .turn = &w->turn, .lsn = w->turn.written + 1, .out = &w->out, .worker = w};
-  w->rc = await_applied(&v, w->awaited_lsn);
+  if (w->locks.hashes.count) w->rc = await_applied(&v, w->awaited_lsn); /* the leader has locked a key for it */
   if (w->rc == DW_OK) w->rc = w->work(w->arg, &v, &w->out);
   if (w->rc == DW_OK) w->rc = lock_written_keys(&v);
   if (w->rc == DW_OK) build_block(e, w);

@@ -140,6 +140,13 @@ void wait_table_note_all(struct wait_table *t) {
   pthread_mutex_unlock(&t->mu);
 }
 
+void wait_table_note_databases(struct wait_table *t) {
+  pthread_mutex_lock(&t->mu);
+  for (struct wait_queue *q = TAILQ_FIRST(&t->all); q; q = TAILQ_NEXT(q, in_all))
+    if (ns_is_database(q->ns)) set_ready(t, q, true);
+  pthread_mutex_unlock(&t->mu);
+}
+
 bool wait_table_any_ready(struct wait_table *t) {
   pthread_mutex_lock(&t->mu);
   const bool any = !TAILQ_EMPTY(&t->ready);

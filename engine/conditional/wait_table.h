@@ -34,6 +34,8 @@ bool wait_table_cancel(struct wait_table *, struct key_wait *);
 
 void wait_table_note(struct wait_table *, const uint8_t *operations, size_t n); /* makes their keys' queues ready */
 void wait_table_note_all(struct wait_table *);
+/* The same without the queues of tokens, in which every write is first and would overtake others. */
+void wait_table_note_databases(struct wait_table *);
 bool wait_table_any_ready(struct wait_table *);
 /* Returns the first write of the first ready queue, or NULL. It is running until one of the next two is called, and
  * only one may be running at a time. */

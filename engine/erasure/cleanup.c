@@ -175,17 +175,13 @@ static int find_stored(struct cleanup *c, uint8_t ns, struct slice key, const st
   return rc;
 }
 
-/* The sweep deletes such orphans too, but only when it is due. One from a worker may be an abandoned copy of any key,
- * and the pieces of a split string stay under its old name when it is renamed. */
+/* The sweep deletes such orphans too, but only when it is due. The name in the owner record proves nothing: an orphan
+ * may be an abandoned copy of any key, or an earlier copy of a key that was renamed since. */
 static int visit_owner(void *arg, struct slice id, struct slice owner) {
   struct cleanup *c = arg;
-  struct erasure *r = NULL;
   dw_lsn began;
-  int rc = owner.n > 1 ? erasure_set_match(c->set, owner.data + 1, owner.n - 1, &r) : DW_OK;
-  if (rc || owner.n <= 1) return rc;
-  if (!r && !(engine_features(c->e) & BLOCK_FEATURE_SPLIT_STRINGS) && !collection_may_be_unfinished(id, 0, &began))
-    return DW_OK;
-  rc = find_stored(c, owner.data[0], (struct slice){owner.data + 1, owner.n - 1}, &id);
+  if (owner.n <= 1) return DW_OK;
+  int rc = find_stored(c, owner.data[0], (struct slice){owner.data + 1, owner.n - 1}, &id);
   if (rc != DW_NOT_FOUND) return rc;
   if (!c->restoring && collection_may_be_unfinished(id, c->unfinished_bound, &began)) {
     cleanup_postpone(c, began + 1, "a long command that began before the erasure");

@@ -120,9 +120,7 @@ static int add_change(struct later_writes *w, const struct change *c) {
   struct stream_record record;
   enum element_state state;
   int rc = DW_OK;
-  if (c->kind != CHANGE_COLLECTION || c->replaces ||
-      (m->rebuilt && (m->operation == DID_LINSERT || m->operation == DID_LREM)) ||
-      (!m->previous_count && m->type != VALUE_STREAM))
+  if (c->kind != CHANGE_COLLECTION || c->replaces || m->moved || (!m->previous_count && m->type != VALUE_STREAM))
     return add_note(w, key, WHOLE_KEY);
   for (struct element_cursor at = {0}; rc == DW_OK && change_next_element(c, &at, &e);) {
     if (e.state != ELEMENT_PUT) continue;

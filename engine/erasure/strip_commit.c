@@ -8,6 +8,7 @@
 #include "engine/erasure/interface/filter.h"
 #include "engine/erasure/internal.h"
 #include "engine/prepared/record.h"
+#include "engine/store/memory/treap.h"
 #include "engine/txn/token_internal.h"
 
 /* The delete of a key that never exists. No operation is shorter, so a commit cannot outgrow its limit. */
@@ -26,7 +27,46 @@ struct stripping {
   dw_batch out;
   struct added_walk increments;
   struct buf kept_increments;
+  struct buf changes; /* of struct key_change */
+  bool is_temporary;  /* of the current change */
 };
+
+/* The keys include their namespace, and are empty if the change has none. */
+struct key_change {
+  struct slice key, old_key;
+  bool deletes, is_temporary;
+};
+
+static int list_changes(struct stripping *s, struct change_reader reader) {
+  int rc = DW_OK;
+  for (struct change c; rc == DW_OK && changes_next(&reader, &c) == DW_OK;) {
+    struct key_change k = {.deletes = c.kind == CHANGE_KEY_DELETED};
+    if (c.kind != CHANGE_INTERNAL && c.kind != CHANGE_RANGE) k.key = (struct slice){c.op.key, c.op.klen};
+    if (c.head.type && c.old_ns) k.old_key = (struct slice){c.old_key.data - 1, c.old_key.n + 1};
+    rc = buf_append(&s->changes, &k, sizeof k);
+  }
+  return rc;
+}
+
+/* A transaction may build an erased key's value under another name. So a value is not kept if the same commit deletes
+ * it, or renames it to a key that is not kept. */
+static int find_temporary(struct stripping *s) {
+  struct key_change *all = (void *)s->changes.data;
+  struct treap_node *deleted = NULL;
+  int rc = DW_OK;
+  for (size_t i = s->changes.len / sizeof *all; rc == DW_OK && i-- > 0;) {
+    struct key_change *k = &all[i];
+    bool gone = k->is_temporary = k->key.n && !k->deletes && treap_find(deleted, k->key.data, k->key.n);
+    if (k->deletes) rc = treap_put(&deleted, k->key.data, (uint32_t)k->key.n, "", 0);
+    if (!k->old_key.n) continue;
+    if (!gone) rc = s->is_erased(s->arg, (struct slice){k->key.data + 1, k->key.n - 1}, &gone);
+    if (rc == DW_OK)
+      rc = gone ? treap_put(&deleted, k->old_key.data, (uint32_t)k->old_key.n, "", 0)
+                : treap_delete(&deleted, k->old_key.data, (uint32_t)k->old_key.n);
+  }
+  treap_unref(deleted);
+  return rc;
+}
 
 static int test_key(void *arg, struct slice key) {
   struct stripping *s = arg;
@@ -42,7 +82,8 @@ static bool is_element_of(const struct change *c, const struct wal_op *op) {
 /* A system record that names no key may hold anyone's data. Tokens stay, so that a write is not replayed twice. */
 static int judge(struct stripping *s, const struct change *c, const struct wal_op *op, bool *keeps) {
   const uint8_t ns = op->key[0];
-  s->named = s->erased = false;
+  s->named = false;
+  s->erased = s->is_temporary && (op->type == OP_PUT || ns == NS_ELEMENTS);
   const int rc = erasure_each_key_of_op(ns == NS_ELEMENTS && is_element_of(c, op) ? &c->op : op, test_key, s);
   *keeps = s->named ? !s->erased : ns == NS_TOKENS || ns == NS_OWNERS || !erasure_ns_holds_user_data(ns);
   s->keeps_key |= s->named && !s->erased;
@@ -72,11 +113,15 @@ static int add_ops(struct stripping *s, const struct wal_commit *commit, uint64_
   struct change_reader reader = changes_begin(tag, commit->body, commit->body_bytes);
   struct change c;
   struct wal_op op;
-  int rc = DW_OK;
+  int rc = list_changes(s, reader);
+  if (rc == DW_OK) rc = find_temporary(s);
+  const struct key_change *all = (void *)s->changes.data;
   size_t at = 0;
-  while (rc == DW_OK && changes_next(&reader, &c) == DW_OK)
+  for (size_t i = 0; rc == DW_OK && i < s->changes.len / sizeof *all && changes_next(&reader, &c) == DW_OK; i++) {
+    s->is_temporary = all[i].is_temporary;
     for (size_t start = at; rc == DW_OK && body_next_op(commit->body, reader.at, &at, &op) == DW_OK; start = at)
       rc = add_op(s, &c, &op, (struct slice){commit->body + start, at - start});
+  }
   s->keeps_key &= at == commit->body_bytes;
   return rc;
 }
@@ -113,5 +158,6 @@ int erasure_strip_commit(const struct wal_commit *commit, uint64_t tag, erasure_
                      : erasure_append_empty_commit(out);
   buf_free(&s.out.body);
   buf_free(&s.kept_increments);
+  buf_free(&s.changes);
   return rc;
 }

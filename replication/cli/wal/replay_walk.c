@@ -7,6 +7,7 @@
 
 #include "engine/apply/apply_v2.h"
 #include "engine/collections/encoding.h"
+#include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/format/features.h"
 #include "engine/format/format_key.h"
@@ -29,7 +30,7 @@ struct walk {
   uint64_t wall_ms;      /* of the current block */
   struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
   struct buf scratch, stripped;
-  struct buf staged;                   /* the puts of elements that were logged ahead of their keys */
+  struct buf staged;                   /* the operations on elements that were logged ahead of their keys */
   struct buf sums;                     /* the increments of one commit, in operation order */
   size_t sum;                          /* index of the next increment */
   bool gave_back;                      /* the last put of this commit was an increment */
@@ -100,20 +101,35 @@ static int walk_change(struct walk *w, const struct change *c) {
   return w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = old, .collection = c});
 }
 
-/* Makes the last commit of a large result show all of its elements, if the file has them. */
+/* Returns the staged operations that follow the copy of a rebuilt collection. `data` is NULL if the file lacks them. */
+static struct slice changes_after_copy(const struct buf *staged, const struct collection *m) {
+  uint8_t room[COLLECTION_ID_BYTES + 1];
+  const struct slice mark = records_stored_key(m, (struct slice){&(uint8_t){RECORD_COPY_END}, 1}, room);
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(staged->data, staged->len, &at, &op) == DW_OK;)
+    if (slice_equal(mark, (struct slice){op.key + 1, op.klen - 1}))
+      return (struct slice){staged->data + at, staged->len - at};
+  return (struct slice){0};
+}
+
+/* Makes the last commit of a large result or a rebuild show the elements of its parts, if the file has them all. */
 static int join_staged(struct walk *w, struct change *c) {
   const struct wal_op *op = &c->op;
   struct changed_element e;
   uint64_t count = 0;
-  if (c->kind == CHANGE_INTERNAL && op->type == OP_PUT && op->key[0] == NS_ELEMENTS)
-    return batch_add_record(&w->staged, &(struct batch_record){OP_PUT, NS_ELEMENTS, op->key + 1, op->klen - 1,
+  if (c->kind == CHANGE_INTERNAL && op->key[0] == NS_ELEMENTS)
+    return batch_add_record(&w->staged, &(struct batch_record){op->type, NS_ELEMENTS, op->key + 1, op->klen - 1,
                                                                .val = op->val, .vlen = op->vlen});
-  if (!c->head.type || !c->replaces || c->whole || c->old_ns) return DW_OK;
+  if (!c->head.type || c->old_ns) return DW_OK;
+  if (c->metadata.rebuilt && (c->records = changes_after_copy(&w->staged, &c->metadata)).data) return DW_OK;
+  if (!(c->replaces || c->metadata.rebuilt) || c->whole) return DW_OK;
   const int rc = append_slice(&w->staged, c->records);
+  bool deletes = false;
   c->records = buf_slice(&w->staged);
   c->whole = true;
-  for (struct element_cursor at = {0}; change_next_element(c, &at, &e);) count++;
-  c->whole = count == c->metadata.count;
+  for (struct element_cursor at = {0}; change_next_element(c, &at, &e); count++) deletes |= e.state == ELEMENT_DELETED;
+  c->whole = count == c->metadata.count && !deletes;
+  if (!c->whole) c->records.n = 0;
   return rc;
 }
 

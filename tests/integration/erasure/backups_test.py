@@ -282,6 +282,19 @@ def older_clusters_in_s3(old, new):
         assert f"such as {erasure}, was not applied" in said and "stays" in data and SECRET not in data, (said, data)
 
 
-play(a_backup_stores_the_erasures, a_skipped_backup_stores_them_too, an_abandoned_timeline_keeps_only_what_it_wrote_after_an_erasure,
+def a_rebuild_that_moves_nothing_does_not_keep_an_erased_list(old, new, restored):
+    split(old, new, url := f"file://{old.processes.dir}/archive")
+    epoch = old.status()["epoch"]
+    old.pipeline("RPUSH customer:list secret", *[("RPUSH", "customer:list", *"x" * 50000)] * 13)
+    erase_on_the_other_timeline(old, new)
+    old.call("LREM", "customer:list", 0, "x")
+    says(old.status()["features"], "rebuilt-collections")
+    archive_a_write(old)
+    dabbawal("restore", url, restored.dir, "--epoch", epoch, "--to-lsn", back_up(old, url))
+    assert restored.start().call("EXISTS", "customer:list") == 0
+
+
+play(a_rebuild_that_moves_nothing_does_not_keep_an_erased_list,
+     a_backup_stores_the_erasures, a_skipped_backup_stores_them_too, an_abandoned_timeline_keeps_only_what_it_wrote_after_an_erasure,
      an_abandoned_timeline_loses_the_older_values_that_its_link_brought_later, an_erasure_that_a_failover_has_lost_is_named,
      older_clusters_in_a_directory, older_clusters_in_s3)

@@ -1,6 +1,7 @@
 """Tests commands that change much of a large collection.   usage: large_removals_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan coverage lua
 
+import contextlib
 import json
 import random
 import sys
@@ -97,19 +98,46 @@ def a_crash_leaves_the_old_list(node):
     assert node.call("LRANGE", "l", 0, -1) == elements[200:400]
 
 
-def a_replay_names_a_rebuild_and_an_erasure_finds_both_copies(old, new):
+def a_replay_repeats_a_rebuild_and_an_erasure_finds_both_copies(old, new):
     markers, members = Markers(), heavy(300)
     add(old.start("--node-id", 1), "SADD", "s", members)
     old.call("SADD", "s", markers["kept"], "other")
-    file = diverge(old.stop(), new, lambda node: node.call("SREM", "s", *members))
+    elements = heavy(600)
+    add(old, "RPUSH", "l", elements)
+    file = diverge(old.stop(), new, lambda node: node.pipeline(
+        "SADD s added", ("SREM", "s", "added", *members), "RPUSH l first", ("LREM", "l", 1, elements[310]), "RPUSH l second"))
     new.call("SREM", "s", "other")
-    says(dabbawal("diverged", "replay", file, "--to", new.resp), '"s": cannot fully replay 1 commands: srem')
-    assert new.pipeline(("SREM", "s", *members), "SMEMBERS s") == [300, [markers["kept"]]]
+    dabbawal("diverged", "replay", file, "--to", new.resp)
+    assert new.pipeline("SMEMBERS s", "LRANGE l 600 -1") == [[markers["kept"]], ["first", "second"]]
     erase(new, "s")
     await_complete(new)
     assert not markers.find(old.dir) and not markers.find(new.dir)
 
 
-play(removals_by_scan_match_a_model, ordered_reads_see_the_changes_of_their_transaction, a_crash_leaves_the_old_list,
+def an_erasure_finds_the_earlier_copy_of_a_renamed_list(node):
+    """The other sets keep the background cleanup from getting there first."""
+    markers = Markers()
+    node.start().pipeline(*(("SADD", i, "." * 1100) for i in range(20000)))
+    node.pipeline(("RPUSH", "draft", markers["kept"], *range(100)), "LTRIM draft 0 0", "RENAME draft customer")
+    erase(node, "customer")
+    await_complete(node)
+    assert not markers.find(node.dir)
+
+
+def waiters_with_tokens_keep_their_order(node):
+    elements, counts = heavy(700), (340, 1, 340, 1)
+    add(node.start("--ack-timeout", "60s"), "RPUSH", "source", elements)
+    with contextlib.ExitStack() as stack:
+        clients = []
+        for count in counts:
+            clients.append(stack.enter_context(node.connect()))
+            clients[-1].send(f"DW.ONCE {node.call('DW.TOKEN')} BLMPOP 0 1 queue LEFT COUNT {count}")
+            await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"] == len(clients))
+        node.call("COPY", "source", "queue")
+        assert [int(client.reply()[1][0][:4]) for client in clients] == [0, 340, 341, 681]
+
+
+play(waiters_with_tokens_keep_their_order, an_erasure_finds_the_earlier_copy_of_a_renamed_list,
+     removals_by_scan_match_a_model, ordered_reads_see_the_changes_of_their_transaction, a_crash_leaves_the_old_list,
      a_rebuilt_set_is_whole_on_followers_and_in_the_feed, a_removal_may_exceed_the_size_of_a_commit,
-     a_replay_names_a_rebuild_and_an_erasure_finds_both_copies)
+     a_replay_repeats_a_rebuild_and_an_erasure_finds_both_copies)

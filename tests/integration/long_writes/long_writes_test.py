@@ -192,6 +192,15 @@ def a_blocking_command_moves_to_a_worker_and_keeps_its_turn(node):
     assert info(node, "dw_long_writes") > before + 1
 
 
+def a_woken_command_whose_key_expires_on_the_worker_takes_another_key(node):
+    node.start().call("RPUSH", "large", *range(50000))
+    with node.connect() as client:
+        client.send("BLMPOP 0 2 a b LEFT COUNT 45000")
+        await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"])
+        node.pipeline("MULTI", "RENAME large a", "PEXPIRE a 2", "RPUSH b x", "EXEC")
+        assert client.reply() == ["b", ["x"]]
+
+
 def the_next_waiter_is_served_if_a_woken_long_command_fails(primary, follower):
     """The worker waits until the push is applied, which takes longer than its timeout."""
     primary.start("--mode", "sync", "--ack-timeout", "60s")
@@ -391,4 +400,4 @@ play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_it
      an_erasure_removes_only_an_abandoned_result_from_a_diverged_file, a_blocking_command_moves_to_a_worker_and_keeps_its_turn,
      a_script_ends_and_revives_no_key_although_keys_expire_all_the_time, a_blocking_command_waits_if_its_worker_finds_nothing,
      a_guarded_write_is_checked_again_after_its_worker, the_next_waiter_is_served_if_a_woken_long_command_fails,
-     large_combinations_and_removals_have_the_right_members)
+     large_combinations_and_removals_have_the_right_members, a_woken_command_whose_key_expires_on_the_worker_takes_another_key)

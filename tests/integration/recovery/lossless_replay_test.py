@@ -85,8 +85,9 @@ def write_mixed_transaction(node):
 
     node.call("HSET", "draft", *fields("draft"))
     node.pipeline("MULTI", f"INCRBY gone:balance {AMOUNT}", "INCRBY shop 5", f"SET gone:name {SECRET} EX 9999", "GET gone:name",
-                  ("HSET", "gone:large", *fields(SECRET)), ("HSET", "large", *fields("kept")), f"RPUSH gone:list {SECRET}",
+                  ("HSET", "gone:large", *fields(SECRET)), ("HSET", "t2", *fields("kept")), "RENAME t2 large", f"RPUSH gone:list {SECRET}",
                   "RPUSH orders 1", "RENAME draft gone:final", "SADD gone:set member", "RENAME gone:set set", "DEL shared",
+                  f"SET t1 {SECRET}", "RENAME t1 gone:1", ("HSET", "t2", *fields(SECRET)), "RENAME t2 t3", "RENAME t3 gone:2",
                   ("DW.ONCE", token := node.call("DW.TOKEN"), "EXEC"))
     return token
 
