@@ -98,6 +98,24 @@ START_TEST(a_file_that_ends_with_a_large_value_is_taken_over_without_reading_it)
 }
 END_TEST
 
+/* Building a file for it would hold up all other writers. The later rounds use each buffer again. */
+START_TEST(a_commit_with_more_operations_than_the_buffer_holds_waits_for_no_file) {
+  char key[16], tmp[32];
+  f.opt.memtable_bytes = 64u << 10;
+  fixture_open(&f);
+  for (unsigned round = 1; round <= 4; round++) {
+    struct test_batch b = {0};
+    for (unsigned i = 0; i < 5000 * round; i++) batch_put(&b, key, (size_t)snprintf(key, sizeof key, "%u", i), "v", 1);
+    must_write(&f, &b, round);
+    ck_assert_uint_eq(marker_lsn(&f, true), round - 1);
+    ck_assert_str_eq(got(&f, key, tmp, sizeof tmp), "v");
+    ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
+    ck_assert_str_eq(got(&f, key, tmp, sizeof tmp), "v");
+    batch_free(&b);
+  }
+}
+END_TEST
+
 START_TEST(the_marker_in_the_files_is_read_again_only_when_there_are_others) {
   fixture_open(&f);
   for (dw_lsn lsn = 1; lsn <= 2; lsn++) {
@@ -139,6 +157,7 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_loop_test(t, a_small_value_beside_a_large_one_is_read_without_it, 0, 2);
   tcase_add_test(t, a_file_that_ends_with_a_large_value_is_taken_over_without_reading_it);
+  tcase_add_test(t, a_commit_with_more_operations_than_the_buffer_holds_waits_for_no_file);
   tcase_add_test(t, the_marker_in_the_files_is_read_again_only_when_there_are_others);
   tcase_add_test(t, a_value_that_has_come_in_place_of_a_large_one_is_known_to_be_small);
   suite_add_tcase(s, t);
