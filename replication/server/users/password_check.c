@@ -72,25 +72,34 @@ static void trial_end(struct trial *k, enum auth_result verdict, const uint8_t *
   free(k);
 }
 
-/* Releases mu while scrypt runs. */
-static void take_turn(struct users *u, unsigned place) {
+/* Releases mu while scrypt runs. Sets *at to the index of the user's password that matches, or to -1. */
+static int check_password(struct users *u, const struct user *one, const struct trial *k, int *at) {
   static const struct user_record nobody = {.cost = SCRYPT_COST};
+  const struct user_record *is = one ? &one->is : &nobody;
+  uint8_t hash[PASSWORD_HASH_BYTES];
+  pthread_mutex_unlock(&u->mu);
+  const int rc = scrypt_tools.hash(is, k->password, k->n, hash);
+  pthread_mutex_lock(&u->mu);
+  *at = rc ? -1 : user_password_index(is, hash);
+  return rc;
+}
+
+/* A login that joins the turn may bring a newer version of the user. The check is then repeated. */
+static void take_turn(struct users *u, unsigned place) {
   struct password_workers *all = u->password_workers;
   struct trial *k = all->trials[place];
-  const struct user_record *is = k->user ? &k->user->is : &nobody;
   const uint8_t *secret = all->login_throttle.at[place].of.secret;
-  uint8_t hash[PASSWORD_HASH_BYTES];
-  int rc = DW_OK, at = proven_place(k->user, secret);
-  if (at < 0) {
-    pthread_mutex_unlock(&u->mu);
-    rc = scrypt_tools.hash(is, k->password, k->n, hash);
-    pthread_mutex_lock(&u->mu);
-    if (rc == DW_OK) at = user_password_index(is, hash);
+  int rc = DW_OK, at = -1;
+  for (bool is_current = false; !is_current;) {
+    struct user *one = user_hold(k->user);
+    rc = (at = proven_place(one, secret)) < 0 ? check_password(u, one, k, &at) : DW_OK;
+    is_current = one == k->user;
+    user_release(one);
   }
   if (at >= 0 && k->user) memcpy(k->user->proven[at], secret, SECRET_DIGEST_BYTES);
   login_throttle_end(&all->login_throttle, place, at < 0, monotonic_ns());
   all->trials[place] = NULL;
-  trial_end(k, rc ? AUTH_BUSY : at < 0 ? AUTH_WRONG : AUTH_OK, at < 0 ? NULL : is->hash[at]);
+  trial_end(k, rc ? AUTH_BUSY : at < 0 ? AUTH_WRONG : AUTH_OK, at < 0 ? NULL : user_is(k->user)->hash[at]);
   pthread_cond_broadcast(&all->moved);
 }
 
@@ -204,7 +213,7 @@ static enum auth_result ask(struct users *u, struct user *one, const struct cred
     return AUTH_OK;
   }
   k = all->trials[place];
-  if (k->user != one && !all->login_throttle.at[place].running) { /* the user has changed since the turn was queued */
+  if (k->user != one) { /* the user has changed since the turn was queued */
     user_release(k->user);
     k->user = user_hold(one);
   }

@@ -400,6 +400,18 @@ def a_full_follower_is_passed_over(processes):
     await_("a read to try the follower", lambda: client.get("k") == b"1" and router.status()["retries"])
 
 
+def a_login_does_not_share_a_check_from_before_the_user_was_enabled(node):
+    """A router logs its clients in again while their user is off. Checking such a password takes longer than enabling the user."""
+    add_user(node.start(), "root")
+    with node.connect(login=("root", PASSWORD)) as admin:
+        for name in ("first", "second", "third"):
+            admin.call("ACL", "SETUSER", name, "off", f">{PASSWORD}")
+            with node.connect() as early, node.connect() as late:
+                early.send(("AUTH", name, PASSWORD))
+                admin.call("ACL", "SETUSER", name, "on")
+                assert late.ask("AUTH", name, PASSWORD) == "OK"
+
+
 def logins_and_tls(processes):
     dabbawal("certs", "init")
     dabbawal("certs", "node", "n0", HOST)
@@ -487,7 +499,8 @@ def a_write_in_doubt_stays_in_doubt_for_dw_wait(processes):
     c.send(f"DW.WAIT {node.set('k', 1)} 1", "PING").expect("-INDOUBT", "+PONG")
 
 
-play(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
+play(a_login_does_not_share_a_check_from_before_the_user_was_enabled,
+     commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
           hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
           a_refused_write_is_not_repeated_after_a_later_one, a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits,
           an_old_id_is_refused_at_once, a_transaction_with_its_own_token_waits_for_a_strong_read, a_refused_prepare_is_not_in_doubt,
