@@ -7,8 +7,7 @@
 #include "engine/store/rewrite_space.h"
 
 #define MAX_COPY_FACTOR 8u /* a copy may cost this many times as much as the change */
-/* With changes of this cost, the copy begins at once and whatever its size, because a commit could not hold many more.
- */
+/* From this cost on, a copy of any size begins at once, because a commit could not hold much more. */
 #define MAX_COST (DW_MAX_BATCH_BYTES / 2)
 
 /* A map has two records for each element, and a tree repeats the keys. */

@@ -199,8 +199,7 @@ static void leave_slot(dw_engine *e, struct long_slot *slot) {
   slot->write = NULL;
   l->running--;
   pthread_mutex_unlock(&l->mu);
-  if (l->hold_back)
-    wait_table_note_databases(waiting_writes(e)); /* the write may have logged nothing that wakes them */
+  if (l->hold_back) wait_table_note_databases(waiting_writes(e)); /* it may have logged nothing */
   l->hold_back = false;
   engine_lock(e);
   lock_waits_requeue(e);

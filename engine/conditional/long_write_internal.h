@@ -15,8 +15,7 @@ struct long_write {
   dw_write_options options;
   uint32_t user;
   bool prepares;
-  dw_lsn
-      awaited_lsn; /* recent writes may lack the writes up to this LSN, or they upgrade the format or wake this one */
+  dw_lsn awaited_lsn;            /* the writes up to here may be untracked, upgrade the format or wake this one */
   uint64_t reserved_hash;        /* of the key that has ended its last attempt, or 0 */
   uint64_t failed_changes;       /* of the prepared locks, when it began */
   uint64_t allowed_ms;           /* keys that expire within this time from `turn` count as missing */

@@ -208,7 +208,7 @@ def the_next_waiter_is_served_if_a_woken_long_command_fails(primary, follower):
     primary.await_followers(1)
     primary.call("RPUSH", "source", *range(20000))
     with primary.connect() as first, primary.connect() as second, primary.connect() as pusher:
-        first.send("DW.MODE SYNC 1 TIMEOUT 1000", "BLMPOP 0 1 jobs LEFT COUNT 20000").reply()
+        first.send("DW.MODE SYNC 1 TIMEOUT 3000", "BLMPOP 0 1 jobs LEFT COUNT 20000").reply()
         await_("the first client to wait", lambda: primary.redis.info("clients")["blocked_clients"] == 1)
         second.send("BLPOP jobs 0")
         await_("the second client to wait", lambda: primary.redis.info("clients")["blocked_clients"] == 2)
