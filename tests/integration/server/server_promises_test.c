@@ -64,7 +64,7 @@ static bool streaming(int n) {
 
 static bool caught_up(const struct daemon_proc *d) {
   long long lsn = status_number(primary.resp_port, "written_lsn");
-  return lsn >= 0 && status_number(primary.resp_port, "commit_lsn") == lsn &&
+  return lsn >= 0 && status_number(primary.resp_port, "applied_lsn") == lsn &&
          status_number(d->resp_port, "applied_lsn") == lsn;
 }
 
