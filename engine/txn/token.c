@@ -60,6 +60,10 @@ int token_record_see(void *arg, const char *val, size_t n) {
   return DW_OK;
 }
 
+static bool says_no_reply(const struct plan_result *r) {
+  return r->added_n == 2 && r->added[0] == TOKEN_RESULT_IS_TEXT && !r->added[1];
+}
+
 struct lookup {
   struct token_record *record;
   struct buf *extra;
@@ -69,8 +73,11 @@ static int see(void *arg, const struct value_head *head, const char *val, size_t
   const struct lookup *l = arg;
   (void)head;
   const int rc = token_record_see(l->record, val, n);
-  if (rc || !l->extra || n == l->record->extra_at) return rc;
-  return buf_append(l->extra, val + l->record->extra_at, n - l->record->extra_at);
+  if (rc || n == l->record->extra_at) return rc;
+  if (l->extra) return buf_append(l->extra, val + l->record->extra_at, n - l->record->extra_at);
+  /* The C API would report these results as the values of counters. */
+  if (says_no_reply(&l->record->result)) l->record->result = (struct plan_result){.failed = UINT32_MAX};
+  return DW_OK;
 }
 
 static int look(struct write_view *v, const dw_token *t, struct token_record *r, struct buf *extra) {
@@ -183,8 +190,9 @@ int token_record_write(struct write_view *v, const dw_token *t, const struct pla
   return note(v, t, TOKEN_DONE, result, extra, out);
 }
 
-int token_record_write_if_unused(struct write_view *v, const dw_token *t, const struct plan_result *result,
-                                 dw_batch *out, bool *added) {
+/* The extra byte tells the record from that of a batch whose counters happen to have these values. */
+int token_record_write_if_unused(struct write_view *v, const dw_token *t, dw_batch *out, bool *added) {
+  const struct plan_result no_reply = {.added_n = 2, .added = {TOKEN_RESULT_IS_TEXT}};
   struct token_record r;
   int rc = look(v, t, &r, NULL);
   *added = false;
@@ -192,7 +200,7 @@ int token_record_write_if_unused(struct write_view *v, const dw_token *t, const 
   rc = can_be_new(v, t);
   if (rc) return rc == DW_STALE ? DW_OK : rc;
   *added = true;
-  return note(v, t, TOKEN_DONE, result, NULL, out);
+  return note(v, t, TOKEN_DONE, &no_reply, &(struct buf){.data = &(uint8_t){0}, .len = 1}, out);
 }
 
 struct question {
@@ -310,8 +318,7 @@ int token_revoke_skipped(dw_engine *e, const dw_write_options *wo, const dw_toke
 }
 
 bool token_has_reply(const struct token_record *r, size_t record_bytes) {
-  return record_bytes - r->extra_at > TOKEN_EXTRA_HEAD_BYTES ||
-         (r->result.added_n > 2 && r->result.added[0] == TOKEN_RESULT_IS_TEXT);
+  return record_bytes - r->extra_at > TOKEN_EXTRA_HEAD_BYTES || (r->result.added_n && !says_no_reply(&r->result));
 }
 
 void token_clear_results(uint8_t *record, size_t record_bytes) {
@@ -335,7 +342,10 @@ static int see_without_reply(void *arg, const struct value_head *head, const cha
   if (rc) return rc;
   const bool has_head = n - r.extra_at >= TOKEN_EXTRA_HEAD_BYTES;
   token_encode_no_reply(r.lsn, has_head ? (const uint8_t *)val + r.extra_at : NULL, record);
-  return buf_append(arg, record, sizeof record - (has_head ? 0 : TOKEN_EXTRA_HEAD_BYTES));
+  /* A record of the C API becomes one without results, which all releases understand. */
+  const bool is_reply = has_head || (r.result.added_n > 2 && r.result.added[0] == TOKEN_RESULT_IS_TEXT);
+  if (!is_reply) token_clear_results(record, sizeof record);
+  return buf_append(arg, record, is_reply ? sizeof record - (has_head ? 0 : TOKEN_EXTRA_HEAD_BYTES) : FIXED_BYTES + 1);
 }
 
 int token_drop_reply(struct write_view *v, const uint8_t token[TOKEN_BYTES], dw_batch *out) {

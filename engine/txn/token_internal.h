@@ -32,10 +32,9 @@ int token_check(struct write_view *, const dw_token *, struct plan_result *resul
 /* Records the write under its token. `extra` may be NULL. */
 int token_record_write(struct write_view *, const dw_token *, const struct plan_result *, const struct buf *extra,
                        dw_batch *out);
-/* Like token_record_write, but does nothing if the token has a record or is too old. Unlike token_check, it does not
- * mark the write as a retry. */
-int token_record_write_if_unused(struct write_view *, const dw_token *, const struct plan_result *, dw_batch *out,
-                                 bool *added);
+/* Records a write without its reply, but does nothing if the token has a record or is too old. Unlike token_check, it
+ * does not mark the write as a retry. */
+int token_record_write_if_unused(struct write_view *, const dw_token *, dw_batch *out, bool *added);
 /* Checks the id of a new reservation. Returns DW_CONFLICT if dw_outcome has revoked it, and DW_STALE if dw_outcome
  * may have revoked it but the record is gone. */
 int token_check_not_revoked(struct write_view *, const dw_token *);
@@ -49,8 +48,9 @@ struct token_record {
 };
 int token_record_see(void *record, const char *val, size_t n); /* a store_see_fn; may return DW_UNSUPPORTED */
 
-/* For erasure. A Redis command's reply may hold stored values. It is in the extra bytes after their head, and also in
- * the results if the first one is TOKEN_RESULT_IS_TEXT; the second one is then its length, or 0. */
+/* For erasure. The results and a Redis command's reply may hold stored values. That reply is in the extra bytes after
+ * their head, and also in the results if the first one is TOKEN_RESULT_IS_TEXT; the second one is then its length, or
+ * 0. */
 #define TOKEN_EXTRA_HEAD_BYTES 9u
 #define TOKEN_RESULT_IS_TEXT INT64_MIN
 bool token_has_reply(const struct token_record *, size_t record_bytes);
@@ -58,7 +58,7 @@ void token_clear_results(uint8_t *record, size_t record_bytes); /* in place; it 
 /* Encodes the record of a write whose reply is not stored. If `head` is NULL, the head's bytes are left unset. */
 #define TOKEN_NO_REPLY_BYTES (26u + TOKEN_EXTRA_HEAD_BYTES)
 void token_encode_no_reply(dw_lsn, const uint8_t *head, uint8_t record[TOKEN_NO_REPLY_BYTES]);
-/* Removes the reply. A retry is then told that the write was done, but that its reply was not stored. */
+/* Removes the reply and the results. A retry then learns only that the write was done. */
 int token_drop_reply(struct write_view *, const uint8_t token[TOKEN_BYTES], dw_batch *out);
 
 /* Takes the tokens of one client's writes, in their order, and revokes each unused one that precedes a used one. Such

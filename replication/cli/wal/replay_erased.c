@@ -102,7 +102,8 @@ static int ask(struct search *s) {
     if (rc || commit->lsn == s->last_found) continue;
     s->last_found = commit->lsn;
     s->out->commits++;
-    printf("LSN %llu: names a key of the erasure %s, which is skipped\n", (unsigned long long)commit->lsn, erasure->id);
+    printf("LSN %llu: names a key of the erasure %s; the replay skips that key\n", (unsigned long long)commit->lsn,
+           erasure->id);
     rc = add_hash(&s->out->changes, hash_change(commit->lsn, (struct slice){0}));
   }
   s->count = s->key_bytes.len = 0;

@@ -32,17 +32,17 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   const enum number_kind number =
       op->type == OP_PUT ? replay_number_kind((struct slice){op->val, op->vlen}) : NOT_A_NUMBER;
   const bool may_count = sum || number == OTHER_NUMBER || (number && (s->hides_increments || s->deadline_ms));
-  const struct replay_entry entry = {x->keys.len,
-                                     op->klen,
-                                     ordinal,
-                                     !sum,
-                                     stands,
-                                     collection,
-                                     counts ? sum->delta : 0,
-                                     sum && s->linked,
-                                     number != NOT_A_NUMBER,
-                                     may_count,
-                                     s->renamed_away};
+  const struct replay_entry entry = {.key = x->keys.len,
+                                     .klen = op->klen,
+                                     .ordinal = ordinal,
+                                     .value = !sum,
+                                     .stands = stands,
+                                     .collection = collection,
+                                     .delta = counts ? sum->delta : 0,
+                                     .linked_increment = sum && s->linked,
+                                     .is_number = number != NOT_A_NUMBER,
+                                     .may_count = may_count,
+                                     .renamed_away = s->renamed_away};
   rc = buf_append(&x->entries, &entry, sizeof entry);
   return rc ? rc : buf_append(&x->keys, op->key, op->klen);
 }

@@ -50,14 +50,17 @@ static const char *why_expired(const struct group_op *op) {
 }
 
 /* Returns true if overwriting the primary's number could lose increments. */
-static bool report_contested(struct replay_report *r, const struct group_op *op, const struct resp_reader *reply) {
+static bool is_contested(struct replay_report *r, const struct group_op *op, const struct resp_reader *reply) {
   if (!op->may_count || r->options->overwrite_counters || reply->kind != '$' ||
       !replay_number_kind((struct slice){reply->text.data, reply->text.len}))
     return false;
   if (!r->caught_up) replay_counters_catch_up(r->counters);
   r->caught_up = true;
-  if (replay_counters_is_unchanged(r->counters, op->ns, (struct slice){r->bytes.data + op->key, op->klen}))
-    return false;
+  return !replay_counters_is_unchanged(r->counters, op->ns, (struct slice){r->bytes.data + op->key, op->klen});
+}
+
+static bool report_contested(struct replay_report *r, const struct group_op *op, const struct resp_reader *reply) {
+  if (!is_contested(r, op, reply)) return false;
   r->left++;
   r->contested++;
   printf("put ");
@@ -87,6 +90,7 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
                   : !there;
   bool leave = !same && r->options->only_missing && (there || !put);
   if (!same && !leave && report_contested(r, op, reply)) return;
+  const bool may_both_have_added = same && is_contested(r, op, reply);
   int64_t wanted, now;
   op->corrects = op->may_count && reply->kind == '$' && !r->options->overwrite_counters &&
                  counter_parse((const char *)val, op->vlen, &wanted) &&
@@ -102,7 +106,10 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
   printf("%s ", put ? "put" : "delete");
   replay_print_key(r, op);
   if (put) printf(" %u bytes", op->vlen);
-  if (same)
+  if (may_both_have_added)
+    printf(": the primary already has this value. Unless a replay wrote it, check whether both primaries have added "
+           "the same amount\n");
+  else if (same)
     printf(": %s\n", put ? "the primary already has this value" : "not on the primary");
   else if (!there)
     printf(": not on the primary%s\n", r->options->dry_run ? ", would be written" : "");

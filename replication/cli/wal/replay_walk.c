@@ -195,7 +195,9 @@ static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, 
   const bool is_shared = transaction && !treap_find(w->prepared, transaction, TOKEN_BYTES);
   *walked = w->names->whole && !is_shared;
   if (is_shared && !w->names->whole)
-    printf("LSN %llu: skipped, this transaction was prepared before the file begins, so DW.COMMIT ends it\n", (ull)lsn);
+    printf("LSN %llu: skipped, this transaction was prepared before the file begins; if the primary still has it, "
+           "commit it there\n",
+           (ull)lsn);
   if (rc || is_shared) return rc;
   if (!token) token = transaction;
   if (!token) return DW_OK;

@@ -8,6 +8,7 @@
 #include "engine/collections/records.h"
 #include "engine/core/engine.h"
 #include "engine/erasure/internal.h"
+#include "engine/txn/token_internal.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -331,6 +332,35 @@ START_TEST(the_hints_for_expiry_do_not_show_an_erased_key) {
 }
 END_TEST
 
+START_TEST(a_retry_after_an_erasure_gets_no_counter_values_and_writes_nothing) {
+  char dir[] = "/tmp/dw-erasure-XXXXXX";
+  dw_options options;
+  dw_erasure started;
+  dw_token token;
+  dw_batch *payment = dw_batch_create();
+  dw_lsn first, again;
+  ck_assert(mkdtemp(dir));
+  dw_options_init(&options);
+  OK(dw_open(dir, &options, &e));
+  OK(dw_token_make(&token));
+  token_set_ms(&token, token_ms(token.bytes) - 2ull * TOKEN_MIN_KEEP_MS);
+  OK(dw_batch_add(payment, "balance", 7, 987654321, NULL));
+  OK(dw_batch_token(payment, &token));
+  OK(dw_write(e, NULL, payment, &first));
+  ck_assert_uint_eq(dw_added(NULL, 0), 1);
+  OK(dw_erase(e, NULL, "balance", 7, 0, &started));
+  AWAIT("the end of the erasure", says(started.id, DW_ERASURE_COMPLETE, ""));
+  OK(dw_write(e, NULL, payment, &again));
+  ck_assert_uint_eq(again, first);
+  ck_assert_uint_eq(dw_added(NULL, 0), 0);
+  OK(dw_outcome(e, NULL, &token, NULL));
+  ck_assert_uint_eq(dw_added(NULL, 0), 0);
+  dw_batch_destroy(payment);
+  OK(dw_close(e));
+  OK(env_remove_tree(env_posix(), dir));
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("erasure_api");
   TCase *t = tcase_create("core");
@@ -345,6 +375,7 @@ int main(void) {
   tcase_add_test(t, an_erasure_succeeds_although_the_store_has_no_room_for_a_flush);
   tcase_add_test(t, a_node_does_not_report_the_purge_of_files_that_a_bootstrap_has_replaced);
   tcase_add_test(t, the_hints_for_expiry_do_not_show_an_erased_key);
+  tcase_add_test(t, a_retry_after_an_erasure_gets_no_counter_values_and_writes_nothing);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -170,6 +170,9 @@ class Story:
         r.rename("erased:renamed", "renamed")
         r.mset({"erased:reply": m["reply"], "erased:long reply": m["long reply"] + " " * 70000})
         self.retries = [("DW.ONCE", token(age_s=120), "GETDEL", key) for key in ("erased:reply", "erased:long reply")]
+        m["integer reply"] = "7318624095173"
+        r.set("erased:balance", int(m["integer reply"]) - 1)
+        self.retries.insert(0, ("DW.ONCE", token(age_s=120), "INCR", "erased:balance"))
         with self.primary.connect() as router:  # only a router's long replies are stored
             router.send(("DW.ROUTED", 0, "REPEATS"), *self.retries)
             await_("the replies", lambda: not r.exists("erased:reply", "erased:long reply"))
@@ -223,7 +226,7 @@ class Story:
             "Conflict log": lambda: dabbawal("conflicts", "list", p.resp) + dabbawal("conflicts", "show", p.resp, 1, code=None),
             "`wal dump`": lambda: dabbawal("wal", "dump", d.dir, "--values") + dabbawal("wal", "dump", p.dir, "--values"),
             "`diverged show`": lambda: dabbawal("diverged", "show", self.diverged, "--values"),
-            "Stored replies": lambda: " ".join(p.ask(*retry) for retry in self.retries),
+            "Stored replies": lambda: " ".join(str(p.ask(*retry)) for retry in self.retries),
             "`SLOWLOG`": lambda: str(p.call("SLOWLOG", "GET", -1)),
         }
 

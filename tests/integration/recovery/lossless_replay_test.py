@@ -28,6 +28,9 @@ def counters_of_format_1_are_not_overwritten(old, new):
         says(replay(file, address, "--dry-run"), "warning: the change feed", "2 counters were skipped")
     says(replay(file, new.resp), "the file has 15 and the primary has 13", "1 counters were skipped")
     assert new.call("MGET", "both", "one", "text") == ["13", "15", "old"]
+    new.call("INCRBY", "both", 2)
+    says(replay(file, new.resp), '"both" 2 bytes: the primary already has this value. Unless')
+    new.call("INCR", "both")
     replay(file, new.resp, "--overwrite-counters")
     assert new.call("GET", "both") == "15"
 

@@ -233,7 +233,6 @@ int token_record_use(const struct write_token *t, uint64_t fingerprint, bool res
 }
 
 int token_mark_replayed(struct key_command *e, const struct cmd *cmd) {
-  const struct plan_result no_reply = {.failed = UINT32_MAX, .added_n = 2, .added = {AS_TEXT}};
   long long count = 0;
   dw_token id;
   if (!e->log || cmd->argc > 1 + REPLAYED_MAX)
@@ -242,7 +241,7 @@ int token_mark_replayed(struct key_command *e, const struct cmd *cmd) {
     if (!token_parse(cmd, i, &id)) return resp_error(e->reply, NOT_A_TOKEN);
   for (size_t i = 1; i < cmd->argc && token_parse(cmd, i, &id); i++) {
     bool added;
-    const int rc = token_record_write_if_unused(e->log, &id, &no_reply, e->out, &added);
+    const int rc = token_record_write_if_unused(e->log, &id, e->out, &added);
     if (rc) return rc;
     count += added;
   }
