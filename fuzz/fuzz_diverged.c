@@ -29,14 +29,14 @@ static bool read_all(const uint8_t *p, size_t n) {
   uint8_t again[DIVERGED_HEADER_BYTES];
   diverged_header_encode(&h, again);
   CHECK(memcmp(again, p, sizeof again) == 0 && h.bytes == n - sizeof again);
-  struct hash128 chain = h.from.chain;
-  dw_lsn lsn = h.from.lsn;
+  struct hash128 chain = diverged_start(&h)->chain;
+  dw_lsn lsn = diverged_start(&h)->lsn;
   while ((rc = diverged_next(f, &b)) == DW_OK) {
     CHECK(b->h.first_lsn == lsn + 1 && block_chain_ok(b->bytes, &chain));
     lsn = block_last_lsn(&b->h);
     chain = b->h.chain;
     blocks++;
-    commits += b->h.commit_count;
+    if (b->h.first_lsn > h.from.lsn) commits += b->h.commit_count;
     bytes += block_total_bytes(&b->h);
     CHECK(bytes <= h.bytes);
     wal_block_unref(b);
@@ -50,9 +50,8 @@ static bool read_all(const uint8_t *p, size_t n) {
 
 /* Blocks one behind the other, then the header's counts; what does not look like blocks is left as it is. */
 static void repair(uint8_t *p, size_t n) {
-  struct wal_pos at = {.lsn = get_u64(p + 104), .epoch = get_u64(p + 112)};
-  memcpy(at.chain.b, p + 120, 16);
-  uint64_t blocks = 0, from = at.lsn;
+  struct wal_pos at = wal_pos_get(p + (get_u32(p + 8) == 3 ? 208 : 104));
+  uint64_t blocks = 0, from = get_u64(p + 104);
   for (size_t off = DIVERGED_HEADER_BYTES; n - off >= WAL_BLOCK_HEADER_BYTES; blocks++) {
     uint8_t *b = p + off;
     size_t total = WAL_BLOCK_HEADER_BYTES + align8(get_u32(b + 56));

@@ -3,6 +3,7 @@
 
 #include "engine/collections/list.h"
 #include "engine/collections/map.h"
+#include "engine/collections/peek.h"
 #include "engine/collections/records.h"
 #include "engine/collections/split_string.h"
 #include "engine/format/format_key.h"
@@ -118,6 +119,32 @@ int changes_next(struct change_reader *r, struct change *c) {
   c->kind = CHANGE_STRING;
   c->value = (struct slice){op->val + head, op->vlen - head};
   return c->head.type ? finish_collection(r, c) : DW_OK;
+}
+
+/* ---- staged parts ---------------------------------------------------------------------------------- */
+
+bool change_has_staged_parts(const struct change *c, dw_lsn *lsn) {
+  const struct collection *m = &c->metadata;
+  return c->head.type && !c->old_ns && (m->rebuilt || (c->replaces && !c->whole)) &&
+         collection_may_be_unfinished((struct slice){m->id, m->id_n}, 0, lsn);
+}
+
+bool commit_is_staged_part(const struct wal_commit *c) {
+  struct wal_op op;
+  size_t at = 0;
+  if (body_next_op(c->body, c->body_bytes, &at, &op) || op.type != OP_PUT || op.key[0] != NS_OWNERS) return false;
+  while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK)
+    if (ns_is_database(op.key[0])) return false;
+  return true;
+}
+
+struct slice change_after_copy(const struct change *c, struct slice staged) {
+  uint8_t room[COLLECTION_ID_BYTES + 1];
+  const struct slice mark = records_stored_key(&c->metadata, (struct slice){&(uint8_t){RECORD_COPY_END}, 1}, room);
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(staged.data, staged.n, &at, &op) == DW_OK;)
+    if (slice_equal(mark, key_of(&op))) return (struct slice){staged.data + at, staged.n - at};
+  return (struct slice){0};
 }
 
 /* ---- elements -------------------------------------------------------------------------------------- */

@@ -49,6 +49,13 @@ static inline struct change_reader changes_begin(uint64_t tag, const uint8_t *bo
 /* Returns DW_NOT_FOUND at the end, and DW_CORRUPT or DW_UNSUPPORTED if the commit cannot be decoded. */
 int changes_next(struct change_reader *, struct change *);
 
+/* Returns true if earlier commits hold the elements of this change. *lsn is then an LSN before all of them. */
+bool change_has_staged_parts(const struct change *, dw_lsn *lsn);
+bool commit_is_staged_part(const struct wal_commit *);
+/* For a rebuilt collection. Returns those of the staged operations that follow its copy, and that one commit would have
+ * held. `data` is NULL if some of them are missing. */
+struct slice change_after_copy(const struct change *, struct slice staged);
+
 enum element_state { ELEMENT_UNCHANGED, ELEMENT_PUT, ELEMENT_DELETED };
 
 /* LINSERT, LREM and LTRIM move other elements of a list, which then appear as puts at their new positions. */

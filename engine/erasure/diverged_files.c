@@ -23,6 +23,7 @@ struct rewrite {
   const struct diverged_header *header; /* of the current file */
   struct data_age age;                  /* of the current block */
   bool erased;                          /* the current commit has erased data */
+  bool is_shared;                       /* the cluster has the current block too */
   struct buf scratch, payload;
   struct buf unfinished; /* the ids of the staged results whose last commit the current file lacks */
   uint64_t tag;          /* the value tag, which that search may find */
@@ -128,6 +129,12 @@ static int clear_replies(struct rewrite *w, const struct wal_commit *commit, uin
 /* Appends the commit, which is encoded as `bytes`, or what is kept of it to w->payload. */
 static int filter_commit(struct rewrite *w, const struct wal_commit *commit, struct slice bytes, bool *changed) {
   const size_t body_at = w->payload.len + (size_t)(commit->body - bytes.data);
+  if (w->is_shared && !commit_is_staged_part(commit)) { /* a replay does not need it */
+    const size_t at = w->payload.len;
+    const int rc = erasure_append_empty_commit(&w->payload);
+    *changed |= rc == DW_OK && !slice_equal(bytes, (struct slice){w->payload.data + at, w->payload.len - at});
+    return rc;
+  }
   w->erased = false;
   int rc = check_cleanup(w, commit);
   if (rc == DW_OK) rc = check_unfinished(w, commit);
@@ -152,6 +159,7 @@ static int filter_block(void *arg, struct wal_block **block, bool *replaced) {
   bool changed = false;
   int rc = h.kind == BLOCK_COMMITS ? wal_block_raw(*block, &w->scratch, &raw, &n) : DW_OK;
   w->payload.len = 0;
+  w->is_shared = h.first_lsn <= w->header->from.lsn;
   w->age = erasure_age_of_diverged(w->header, &h);
   for (size_t at = 0, start = 0; rc == DW_OK && at < n; start = at)
     if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK)

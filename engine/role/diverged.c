@@ -10,18 +10,24 @@
 
 #define MAGIC "DWDIVRG\n"
 #define PLAIN 1u
-#define VERSION 2u /* with a value tag; the newest that is known */
+#define TAGGED 2u
+#define VERSION 3u /* with shared blocks; the newest that is known */
 #define TAG_AT 200
+#define START_AT 208
 #define SUM_AT (DIVERGED_HEADER_BYTES - 8)
 
 typedef unsigned long long ull;
 
 /* ---- header ---------------------------------------------------------------------------------- */
 
+static uint32_t version_of(const struct diverged_header *h) {
+  return h->has_shared ? VERSION : h->value_tag ? TAGGED : PLAIN;
+}
+
 void diverged_header_encode(const struct diverged_header *h, uint8_t p[DIVERGED_HEADER_BYTES]) {
   memset(p, 0, DIVERGED_HEADER_BYTES);
   memcpy(p, MAGIC, 8);
-  put_u32(p + 8, h->value_tag ? VERSION : PLAIN);
+  put_u32(p + 8, version_of(h));
   put_u32(p + 12, DIVERGED_HEADER_BYTES);
   memcpy(p + 16, h->cluster_id.b, 16);
   memcpy(p + 32, h->incarnation.b, 16);
@@ -37,6 +43,7 @@ void diverged_header_encode(const struct diverged_header *h, uint8_t p[DIVERGED_
   p[192] = h->reason;
   p[193] = h->complete;
   memcpy(p + TAG_AT, &h->value_tag, sizeof h->value_tag);
+  if (h->has_shared) wal_pos_put(p + START_AT, &h->start);
   put_u64(p + SUM_AT, hash64(p, SUM_AT));
 }
 
@@ -64,17 +71,20 @@ int diverged_header_decode(const uint8_t *p, size_t n, struct diverged_header *h
                                 .commits = get_u64(p + 176),
                                 .bytes = get_u64(p + 184),
                                 .reason = p[192],
-                                .complete = p[193] & 1};
+                                .complete = p[193] & 1,
+                                .has_shared = get_u32(p + 8) == VERSION,
+                                .start = wal_pos_get(p + START_AT)};
+  const size_t unused_at = START_AT + (h->has_shared ? 32 : 0);
   memcpy(h->cluster_id.b, p + 16, 16);
   memcpy(h->incarnation.b, p + 32, 16);
   memcpy(&h->value_tag, p + TAG_AT, sizeof h->value_tag);
-  if (get_u32(p + 8) != (h->value_tag ? VERSION : PLAIN) || get_u32(p + 12) != DIVERGED_HEADER_BYTES || p[193] > 1 ||
-      !all_zero(p + 194, TAG_AT - 194) || !all_zero(p + TAG_AT + 8, SUM_AT - TAG_AT - 8))
+  if (get_u32(p + 8) != version_of(h) || get_u32(p + 12) != DIVERGED_HEADER_BYTES || p[193] > 1 ||
+      !all_zero(p + 194, TAG_AT - 194) || !all_zero(p + unused_at, SUM_AT - unused_at))
     return dw_fail(DW_CORRUPT,
                    "the diverged-commits file has an invalid header: its version, size or reserved bytes are wrong");
   if (h->reason != DIVERGED_CUT && h->reason != DIVERGED_REJOIN)
     return dw_fail(DW_CORRUPT, "the diverged-commits file has an unknown reason code in its header");
-  if (h->end.lsn < h->from.lsn || h->commits != h->end.lsn - h->from.lsn ||
+  if (h->end.lsn < h->from.lsn || h->from.lsn < h->start.lsn || h->commits != h->end.lsn - h->from.lsn ||
       h->blocks > h->bytes / WAL_BLOCK_HEADER_BYTES)
     return dw_fail(DW_CORRUPT, "the diverged-commits file has inconsistent block and commit counts in its header");
   return DW_OK;
@@ -106,7 +116,7 @@ static int read_header(struct diverged_file *f) {
                  (ull)(size - sizeof bytes), (ull)f->h.bytes);
   f->off = DIVERGED_HEADER_BYTES;
   f->end = size;
-  f->at = f->h.from;
+  f->at = *diverged_start(&f->h);
   return rc;
 }
 
@@ -198,7 +208,7 @@ static int next_block(struct diverged_file *f, struct wal_block **out) {
   if (rc) return dw_fail_prefix(rc, "%s, offset %llu", f->path, (ull)off);
   f->at = (struct wal_pos){block_last_lsn(&b->h), b->h.epoch, b->h.chain};
   f->blocks++;
-  f->commits += b->h.commit_count;
+  if (b->h.first_lsn > f->h.from.lsn) f->commits += b->h.commit_count;
   *out = b;
   return DW_OK;
 }

@@ -11,7 +11,7 @@
  * The container is valid if and only if
  *   1. the header's magic, version, size, zeros and checksum are right;
  *   2. behind it stand exactly `blocks` whole blocks, `bytes` long together, `commits` commits in them;
- *   3. each is valid after the one before it (wal/format.h: checksums, LSN, epoch, chain), the first one after `from`;
+ *   3. each is valid after the one before it (wal/format.h: checksums, LSN, epoch, chain), the first one after diverged_start;
  *   4. the last one ends at `end`.
  * docs/internals/data-directory.md has the byte table; tests/golden/diverged.blocks ties both to this code.
  */
@@ -32,13 +32,21 @@ struct diverged_header {
   uint64_t node_id, peer_id;              /* this node; from whom it parted, 0: unknown */
   uint64_t wall_ns;
   struct wal_pos parted; /* last boundary that both histories have, as the peer named it */
-  struct wal_pos from;   /* boundary before the first block here */
+  struct wal_pos from;   /* boundary before the first block that is only here */
   struct wal_pos end;    /* boundary behind the last one */
   uint64_t blocks, commits, bytes;
   uint8_t reason; /* enum diverged_reason */
   bool complete;  /* false: the log began behind the parting point already, so something is missing at the front */
   uint64_t value_tag; /* what values with a header begin with (value_header.h), as far as it was known before the first block */
+  /* If `has_shared`, the blocks begin at `start`. Those before `from` are in both histories, and do not count in
+   * `commits`. They hold the staged parts of a long write whose last commit is only here. */
+  bool has_shared;
+  struct wal_pos start;
 };
+
+static inline const struct wal_pos *diverged_start(const struct diverged_header *h) {
+  return h->has_shared ? &h->start : &h->from;
+}
 
 void diverged_header_encode(const struct diverged_header *, uint8_t out[DIVERGED_HEADER_BYTES]);
 int diverged_header_decode(const uint8_t *, size_t n, struct diverged_header *); /* DW_CORRUPT, DW_UNSUPPORTED */

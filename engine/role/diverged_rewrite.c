@@ -31,7 +31,7 @@ static int copy_blocks(struct file_rewrite *w, struct env_file *to) {
   int rc = diverged_open(w->env, w->path, h, &from);
   if (rc) return rc;
   h->bytes = 0;
-  h->end.chain = h->from.chain;
+  h->end.chain = diverged_start(h)->chain;
   while (rc == DW_OK && (rc = diverged_next(from, &block)) == DW_OK) {
     if ((rc = w->fn(w->arg, &block, &w->changed)) == DW_OK && to) {
       block_header_seal(&block->h, &h->end.chain, block->bytes);

@@ -9,8 +9,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/collections/changes.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/role/diverged.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define NAMES_MAX 1000
@@ -66,6 +68,41 @@ static int first_commit(struct wal *log, const struct wal_pos *from, uint64_t *e
   }
   wal_cursor_close(c);
   return rc;
+}
+
+/* Lowers *lsn to the beginning of each long write that ends in the block. One that cannot be read is saved anyway. */
+static void find_long_writes(const struct wal_block *b, uint64_t tag, struct buf *scratch, dw_lsn *lsn) {
+  struct wal_commit commit;
+  struct change change;
+  const uint8_t *raw;
+  size_t n;
+  dw_lsn began;
+  if (b->h.kind != BLOCK_COMMITS || wal_block_raw(b, scratch, &raw, &n)) return;
+  for (size_t at = 0; payload_next_commit(raw, n, &at, &commit) == DW_OK;)
+    for (struct change_reader r = changes_begin(tag, commit.body, commit.body_bytes);
+         changes_next(&r, &change) == DW_OK;)
+      if (change_has_staged_parts(&change, &began)) *lsn = least(*lsn, began);
+}
+
+/* Replaces *c, which is at h->from, with a cursor at the first block to save. */
+static int include_staged_parts(struct wal *log, struct diverged_header *h, struct wal_cursor **c) {
+  struct buf scratch = {0};
+  struct wal_cursor *earlier = NULL;
+  struct wal_stat st;
+  dw_lsn lsn = h->from.lsn;
+  int rc;
+  for (struct wal_block *b; (rc = wal_cursor_next(*c, UINT64_MAX, &b)) == DW_OK; wal_block_unref(b))
+    find_long_writes(b, h->value_tag, &scratch, &lsn);
+  buf_free(&scratch);
+  if (rc != DW_NOT_FOUND) return rc;
+  wal_stat(log, &st);
+  lsn = greatest(lsn, st.oldest.lsn);
+  h->has_shared = lsn < h->from.lsn && wal_boundary_at_most(log, h->from.epoch, lsn, &h->start) == DW_OK;
+  if ((rc = wal_cursor_open(log, diverged_start(h), &earlier)))
+    return rc == DW_NOT_FOUND ? dw_fail(DW_STALE, "the log was trimmed meanwhile") : rc;
+  wal_cursor_close(*c);
+  *c = earlier;
+  return DW_OK;
 }
 
 /* ---- a name ------------------------------------------------------------------------------------ */
@@ -124,7 +161,7 @@ static int write_blocks(struct save *s, struct wal_cursor *c, struct env_file *f
     rc = env_pwrite(s->env, f, off, b->bytes, n);
     off += n;
     h->blocks++;
-    h->commits += b->h.commit_count;
+    if (b->h.first_lsn > h->from.lsn) h->commits += b->h.commit_count;
     h->end = (struct wal_pos){block_last_lsn(&b->h), b->h.epoch, b->h.chain};
     wal_block_unref(b);
     if (rc) return rc;
@@ -226,8 +263,9 @@ int diverged_save(struct env *env, const char *dir, struct wal *log, const struc
   h.wall_ns = env->ops->wall_ns(env);
   int rc = begin_at(&s, &h, &c);
   if (rc == DW_OK) {
+    if (h.value_tag && h.complete) rc = include_staged_parts(log, &h, &c);
     out->header = h;
-    rc = save(&s, dir, c, &h);
+    if (rc == DW_OK) rc = save(&s, dir, c, &h);
     wal_cursor_close(c);
   }
   free(s.dir);

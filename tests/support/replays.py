@@ -40,9 +40,19 @@ def diverge(old, new, write):
     new.start("--node-id", 2, "--primary", old.listen).await_lsn("applied_lsn", old.set("shared", 1))
     new.stop()
     write(old)
-    old.stop()
+    return fail_over(old.stop(), new)
+
+
+def fail_over(old, new):
+    """Both nodes must have stopped. Returns the old primary's diverged file."""
     dabbawal("promote", new.start().resp, "--force")
     old.start("--node-id", 1, "--primary", new.listen, "--auto-rejoin")
     new.set("rejoined", 1)
     await_("the rejoin", lambda: old.ask("GET", "rejoined") == "1")
     return next(pathlib.Path(old.dir).glob("diverged/*.blocks"))
+
+
+def replay_without_tokens(file, node):
+    """A later erasure then need not wait a minute for the stored replies."""
+    with relay_to(node, b"never sent", None, unknown=b"DW.ONCE") as address:
+        return dabbawal("diverged", "replay", file, "--to", address)

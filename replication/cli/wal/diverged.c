@@ -95,7 +95,7 @@ static int show(const char *path, bool values) {
   rc = erasure_filter_create(NULL, &erasures);
   if (rc == DW_OK) rc = find_erasures(path, erasures, &unchecked);
   while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
-    rc = cli_dump_diverged(&h, b, values, erasures, &scratch, &h.value_tag);
+    if (b->h.first_lsn > h.from.lsn) rc = cli_dump_diverged(&h, b, values, erasures, &scratch, &h.value_tag);
     wal_block_unref(b);
   }
   buf_free(&scratch);

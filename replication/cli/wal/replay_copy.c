@@ -22,7 +22,7 @@ static int copy_blocks(struct env *env, const char *file, FILE *out) {
   int rc = diverged_open(env, file, &h, &f);
   if (rc) return rc;
   diverged_header_encode(&h, head);
-  struct hash128 chain = h.from.chain;
+  struct hash128 chain = diverged_start(&h)->chain;
   rc = write_all(out, head, sizeof head);
   while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
     rc = write_all(out, b->bytes, block_total_bytes(&b->h));

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/collections/changes.h"
 #include "engine/role/diverged.h"
 #include "replication/cli/cli.h"
 #include "wal/base/hash.h"
@@ -126,7 +127,9 @@ static int search_block(struct search *s, const struct wal_block *b) {
   int rc = wal_block_raw(b, &s->scratch, &raw, &n);
   s->current = (struct commit){b->h.first_lsn, erasure_age_of_diverged(&s->header, &b->h)};
   for (size_t at = 0; rc == DW_OK && at < n; s->current.lsn++)
-    if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK) rc = erasure_each_key_of(&commit, add_key, s);
+    if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK &&
+        (s->current.lsn > s->header.from.lsn || commit_is_staged_part(&commit)))
+      rc = erasure_each_key_of(&commit, add_key, s);
   return rc;
 }
 

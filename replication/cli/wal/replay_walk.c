@@ -7,7 +7,6 @@
 
 #include "engine/apply/apply_v2.h"
 #include "engine/collections/encoding.h"
-#include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/format/features.h"
 #include "engine/format/format_key.h"
@@ -25,7 +24,7 @@ typedef unsigned long long ull;
 struct walk {
   struct replay_tokens *names;
   size_t name;
-  dw_lsn lsn;            /* of the current commit */
+  dw_lsn shared_lsn;     /* the new primary has the commits up to here too */
   uint64_t tag, ordinal; /* tag: the prefix of values that have a header */
   uint64_t wall_ms;      /* of the current block */
   struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
@@ -101,17 +100,6 @@ static int walk_change(struct walk *w, const struct change *c) {
   return w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = old, .collection = c});
 }
 
-/* Returns the staged operations that follow the copy of a rebuilt collection. `data` is NULL if the file lacks them. */
-static struct slice changes_after_copy(const struct buf *staged, const struct collection *m) {
-  uint8_t room[COLLECTION_ID_BYTES + 1];
-  const struct slice mark = records_stored_key(m, (struct slice){&(uint8_t){RECORD_COPY_END}, 1}, room);
-  struct wal_op op;
-  for (size_t at = 0; body_next_op(staged->data, staged->len, &at, &op) == DW_OK;)
-    if (slice_equal(mark, (struct slice){op.key + 1, op.klen - 1}))
-      return (struct slice){staged->data + at, staged->len - at};
-  return (struct slice){0};
-}
-
 /* Makes the last commit of a large result or a rebuild show the elements of its parts, if the file has them all. */
 static int join_staged(struct walk *w, struct change *c) {
   const struct wal_op *op = &c->op;
@@ -121,7 +109,7 @@ static int join_staged(struct walk *w, struct change *c) {
     return batch_add_record(&w->staged, &(struct batch_record){op->type, NS_ELEMENTS, op->key + 1, op->klen - 1,
                                                                .val = op->val, .vlen = op->vlen});
   if (!c->head.type || c->old_ns) return DW_OK;
-  if (c->metadata.rebuilt && (c->records = changes_after_copy(&w->staged, &c->metadata)).data) return DW_OK;
+  if (c->metadata.rebuilt && (c->records = change_after_copy(c, buf_slice(&w->staged))).data) return DW_OK;
   if (!(c->replaces || c->metadata.rebuilt) || c->whole) return DW_OK;
   const int rc = append_slice(&w->staged, c->records);
   bool deletes = false;
@@ -243,14 +231,15 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   int rc = wal_block_raw(b, &w->scratch, &raw, &n);
   if (rc == DW_OK) rc = features_readable(block_features_known(), b->h.flags, "a saved commit");
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
-  for (w->lsn = b->h.first_lsn; rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; w->lsn++) {
-    if (!w->names->whole) print_ranges(w->lsn, &c);
-    if (upgrades_format(&c)) w->names->upgrade_lsn = w->lsn;
-    if ((rc = look_at_name(w, w->lsn, &c, &walked)) || !walked || cli_has_extension(&c, EXT_SWEPT)) continue;
-    if ((rc = replay_strip_erased(w->names->erased, w->lsn, w->tag, &c, &w->stripped)) || was_merged(w, &c)) continue;
+  for (dw_lsn lsn = b->h.first_lsn; rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; lsn++) {
+    if (lsn <= w->shared_lsn && !commit_is_staged_part(&c)) continue;
+    if (!w->names->whole) print_ranges(lsn, &c);
+    if (upgrades_format(&c)) w->names->upgrade_lsn = lsn;
+    if ((rc = look_at_name(w, lsn, &c, &walked)) || !walked || cli_has_extension(&c, EXT_SWEPT)) continue;
+    if ((rc = replay_strip_erased(w->names->erased, lsn, w->tag, &c, &w->stripped)) || was_merged(w, &c)) continue;
     const struct store_body body = {c.body, c.body_bytes, c.op_count};
     struct v2_bodies made;
-    w->hides_increments = !w->tag || w->lsn < w->names->upgrade_lsn || cli_has_extension(&c, EXT_DERIVED);
+    w->hides_increments = !w->tag || lsn < w->names->upgrade_lsn || cli_has_extension(&c, EXT_DERIVED);
     rc = find_sums(w, &c);
     if (rc) break;
     rc = v2_resolve(&w->keys, &body, 1, 1, &made);
@@ -266,7 +255,7 @@ int replay_walk(const char *path, struct replay_tokens *names, replay_step_fn fn
   struct wal_block *b;
   int rc = diverged_open(env_posix(), path, &h, &f);
   if (rc) return rc;
-  struct walk w = {.names = names, .tag = h.value_tag, .fn = fn, .arg = arg};
+  struct walk w = {.names = names, .shared_lsn = h.from.lsn, .tag = h.value_tag, .fn = fn, .arg = arg};
   while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
     if (b->h.kind == BLOCK_COMMITS) rc = walk_block(&w, b);
     wal_block_unref(b);

@@ -8,7 +8,7 @@ import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import await_complete, deliver, erase, erasures, start_named, token
-from nodes import Router, dabbawal
+from nodes import Router, dabbawal, faked_clock
 from processes import await_
 from replays import diverge, relay_to
 from scenes import PASSWORD, add_user, play, says
@@ -17,11 +17,24 @@ KEYS = 600  # more than a command writes at once
 LOGIN = {"DABBAWAL_PASSWORD": PASSWORD}
 
 
+def with_settable_clock(node):
+    pathlib.Path("clock").write_text("+0")
+    node.env = faked_clock(FAKETIME_TIMESTAMP_FILE=str(pathlib.Path("clock").resolve()), FAKETIME_CACHE_DURATION="1")
+    return node
+
+
+def complete_without_waiting(node):
+    """An erasure leaves the stored replies of a replay alone for a minute."""
+    pathlib.Path("later").write_text("+61")
+    pathlib.Path("later").replace("clock")
+    await_complete(node)
+
+
 def erasing_relay(node, target=None):
     """The erasure comes after the first keys were checked, and before they are written."""
     def action():
         erase(node, "--prefix", "customer:")
-        await_complete(node)
+        complete_without_waiting(node)
     return relay_to(target or node, b"PEXPIRETIME", action)
 
 
@@ -44,10 +57,10 @@ def a_replay_continues_where_the_primary_cannot_tell(old, new):
 
     def erase_and_forget():
         erase(new, "z")
-        await_complete(new)
+        complete_without_waiting(new)
         dabbawal("declare-copy", new.resp)
 
-    file = diverge(old, new, write)
+    file = diverge(old, with_settable_clock(new), write)
     with relay_to(new, b"003000" * 10, erase_and_forget) as address:
         says(dabbawal("diverged", "replay", file, "--to", address), "3 keys written", "1 skipped")
     assert new.call("MGET", "a", "y", "z") == ["1", "2", None] and new.call("LRANGE", "list", 0, -1) == elements
@@ -55,7 +68,7 @@ def a_replay_continues_where_the_primary_cannot_tell(old, new):
 
 def a_replay_stops_writing_erased_keys(old, new):
     """The erasure also rewrites the file."""
-    file = diverge(old, new, write_keys)
+    file = diverge(old, with_settable_clock(new), write_keys)
     with erasing_relay(new) as address:
         said = dabbawal("diverged", "replay", file, "--to", address)
     says(said, f"{KEYS} keys written", f"{KEYS + 3} skipped")
