@@ -114,6 +114,9 @@ void collection_clear(struct collection *);
 /* Adds all elements of `from` to `to`, an empty collection of the same type (copy.c). */
 int collection_copy(struct collection *to, struct collection *from);
 
+/* Call it before adding or removing at least this many elements, of which at least `bytes` will be logged. Returns
+ * DW_INVALID if they cannot fit into a commit or be logged in parts. Pass any error on. */
+int collection_expect_changes(const struct collection *, uint64_t elements, uint64_t bytes);
 /* Returns DW_INVALID if `n` exceeds `limit`. `what` is a noun for the message, such as "list element". */
 int collection_check_size(const char *what, size_t n, size_t limit);
 

@@ -4,8 +4,6 @@
 #include "engine/collections/zset.h"
 #include "engine/conditional/long_write.h"
 
-#define MIN_LOGGED_BYTES 12u /* what the log needs for an element at least, besides its data */
-
 static void copy_totals(struct collection *to, const struct collection *from) {
   to->count = from->count;
   to->bytes = from->bytes;
@@ -62,11 +60,8 @@ int collection_copy(struct collection *to, struct collection *from) {
                          write_view_may_stage(v, to->key.data, to->key.n);
   if (is_staged && !write_view_on_worker(v)) return write_view_expect_long(v);
   if (is_staged && records_may_scan(from, from->count)) return copy_stored_records(to, from);
-  if (!is_staged && from->bytes + from->count * MIN_LOGGED_BYTES > DW_MAX_BATCH_BYTES)
-    return dw_fail(DW_INVALID,
-                   "the copy would exceed the size limit of a batch, %u bytes. It cannot be written in parts if the "
-                   "destination is linked, in a prepared transaction, or until all nodes are upgraded",
-                   DW_MAX_BATCH_BYTES);
+  const int rc = is_staged ? DW_OK : collection_expect_changes(to, from->count, from->bytes);
+  if (rc) return rc;
   if (from->type == VALUE_STREAM) return copy_stream(to, from);
   return from->type == VALUE_LIST ? copy_list(to, from) : copy_map(to, from);
 }

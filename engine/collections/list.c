@@ -5,6 +5,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
+#include "wal/base/minmax.h"
 
 #define BIAS (1ull << 63)
 #define ELEMENT_OVERHEAD_BYTES 12u
@@ -90,7 +91,8 @@ static int insert_from(struct collection *c, enum list_end end, uint64_t index, 
 }
 
 int list_insert(struct collection *c, uint64_t index, struct slice element) {
-  return insert_from(c, index < c->count - index ? LIST_LEFT : LIST_RIGHT, index, element);
+  const int rc = collection_expect_changes(c, least(index, c->count - index), 0);
+  return rc ? rc : insert_from(c, index < c->count - index ? LIST_LEFT : LIST_RIGHT, index, element);
 }
 
 int list_push(struct collection *c, enum list_end end, struct slice element) {
@@ -133,7 +135,8 @@ int list_remove(struct collection *c, const uint64_t *indexes, size_t n) {
     const uint64_t run = (i < n ? indexes[i] : c->count) - (i ? indexes[i - 1] + 1 : 0);
     if (run > longest) longest = run, before = i;
   }
-  const int rc = before < n ? remove_from(c, LIST_RIGHT, indexes + before, n - before) : DW_OK;
+  int rc = collection_expect_changes(c, c->count - longest, 0);
+  if (rc == DW_OK && before < n) rc = remove_from(c, LIST_RIGHT, indexes + before, n - before);
   return rc ? rc : remove_from(c, LIST_LEFT, indexes, before);
 }
 
@@ -145,8 +148,7 @@ static int rebuild(struct collection *c, uint64_t index, uint64_t count) {
   kept.exists = c->exists;
   kept.saved_count = c->saved_count;
   kept.deadline_ms = c->deadline_ms;
-  const uint64_t cost = count * (c->bytes / c->count + RECORD_COST);
-  if (cost >= REBUILD_COST / 2 && collection_may_rebuild(c, cost)) {
+  if (collection_stages_kept(c, count)) {
     kept.may_stage = kept.is_copy = true;
     move_first_position(&kept, (uint64_t)list_first_position(c) + index); /* no commit will show new positions */
   }
@@ -159,7 +161,8 @@ static int rebuild(struct collection *c, uint64_t index, uint64_t count) {
 
 int list_trim(struct collection *c, uint64_t index, uint64_t count) {
   struct slice element;
-  int rc = DW_OK;
+  int rc = collection_expect_changes(c, least(count, c->count - count), 0);
+  if (rc) return rc;
   if (count < c->count - count) return rebuild(c, index, count);
   for (; rc == DW_OK && index; index--) rc = list_pop(c, LIST_LEFT, &element);
   while (rc == DW_OK && c->count > count) rc = list_pop(c, LIST_RIGHT, &element);

@@ -26,6 +26,11 @@ bool collection_may_rebuild(const struct collection *c, uint64_t copied_bytes) {
   return rewrite_space_needed(&size, disk.total_bytes) <= disk.free_bytes;
 }
 
+bool collection_stages_kept(const struct collection *c, uint64_t kept) {
+  const uint64_t cost = kept * (c->bytes / c->count + RECORD_COST);
+  return cost >= REBUILD_COST / 2 && collection_may_rebuild(c, cost);
+}
+
 struct copying {
   struct collection *to;
   const struct record_changes *changes;

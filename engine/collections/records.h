@@ -84,6 +84,7 @@ static inline uint64_t records_cost(const struct collection *c) {
 /* Rebuilds the collection if that is better than one commit. `saving` is 0 while more changes may follow. */
 int collection_consider_rebuild(struct collection *, enum collection_operation saving);
 bool collection_may_rebuild(const struct collection *, uint64_t copied_bytes);
+bool collection_stages_kept(const struct collection *, uint64_t kept); /* for a trim that copies this many elements */
 /* Stages a copy of a large, saved collection with its changes, and continues with that copy. */
 int collection_rebuild(struct collection *);
 

@@ -2,6 +2,7 @@
 #include "engine/collections/stream.h"
 
 #include "engine/collections/stream_records.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 /* After removing this many entries, trimming first considers copying the rest instead. */
@@ -227,7 +228,6 @@ static int visit_kept(struct collection *c, struct trim trim, uint64_t most, str
 
 /* Moves what trimming keeps to a new set of records. The old ones are then deleted in the background. */
 static int rebuild(struct collection *c, struct trim trim, uint64_t kept) {
-  const uint64_t cost = kept * (c->bytes / c->count + RECORD_COST);
   records_end_read_ahead(c);
   struct collection old = *c;
   uint64_t entries;
@@ -235,7 +235,7 @@ static int rebuild(struct collection *c, struct trim trim, uint64_t kept) {
   c->changes = (struct record_changes){0};
   c->staged_keys = NULL;
   collection_clear(c);
-  c->may_stage = c->is_copy = cost >= REBUILD_COST / 2 && collection_may_rebuild(c, cost);
+  c->may_stage = c->is_copy = collection_stages_kept(&old, kept);
   memcpy(c->state, old.state, sizeof c->state);
   const int rc = visit_kept(&old, trim, UINT64_MAX, c, &entries);
   collection_close(&old);
@@ -265,7 +265,8 @@ static int remove_oldest(struct collection *c, struct trim trim, uint64_t most) 
 int stream_trim(struct collection *c, uint64_t max_length, struct stream_id min_id, uint64_t limit, uint64_t *removed) {
   const struct trim trim = {max_length, min_id};
   const uint64_t count = c->count;
-  int rc = DW_OK;
+  const uint64_t excess = count > max_length ? least(count - max_length, limit) : 0;
+  int rc = collection_expect_changes(c, least(excess, count - excess), 0);
   *removed = 0;
   for (uint64_t round = TRIM_FIRST_ROUND; rc == DW_OK && *removed < limit; round *= 2) {
     uint64_t kept;

@@ -2,16 +2,19 @@
 # test: asan coverage lua
 
 import contextlib
+import itertools
 import json
 import random
+import shutil
 import sys
+import types
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 from markers import Markers, await_complete, erase
 from nodes import dabbawal
 from processes import await_
-from replays import diverge
+from replays import diverge, fail_over, relay_to, replay_without_tokens
 from scenes import play, says
 
 FEATURE = "rebuilt-collections"
@@ -50,6 +53,7 @@ def removals_by_scan_match_a_model(node):
     popped = node.call("SPOP", "s", 6000)
     assert sorted(popped + node.call("SMEMBERS", "s")) == sorted(names)
     assert 2000 < len(set(popped) & set(sorted(names)[:6000])) < 4000
+    assert 2000 < sum(a < b for a, b in itertools.pairwise(popped)) < 4000
 
 
 def ordered_reads_see_the_changes_of_their_transaction(node):
@@ -107,11 +111,47 @@ def a_replay_repeats_a_rebuild_and_an_erasure_finds_both_copies(old, new):
     file = diverge(old.stop(), new, lambda node: node.pipeline(
         "SADD s added", ("SREM", "s", "added", *members), "RPUSH l first", ("LREM", "l", 1, elements[310]), "RPUSH l second"))
     new.call("SREM", "s", "other")
-    dabbawal("diverged", "replay", file, "--to", new.resp)
+    replay_without_tokens(file, new)
     assert new.pipeline("SMEMBERS s", "LRANGE l 600 -1") == [[markers["kept"]], ["first", "second"]]
     erase(new, "s")
     await_complete(new)
     assert not markers.find(old.dir) and not markers.find(new.dir)
+
+
+def a_replay_repeats_long_commands_whose_parts_were_replicated(old, new):
+    markers, members = Markers(), heavy(330)
+    kept = sorted([*members[300:], markers["kept"]])
+    add(old.start("--node-id", 1, "--zstd-level", 0, "--ack-timeout", "60s"), "SADD", "s", members[:300])
+    old.call("SADD", "s", *kept)
+    with relay_to(types.SimpleNamespace(resp=old.listen), b"the last commit", new.kill) as address, old.connect() as client:
+        new.start("--node-id", 2, "--primary", address)
+        old.await_followers(1)
+        client.send("DW.MODE SYNC 1", "MULTI", ("SREM", "s", *members[:300]), "COPY s copy", ("SET", "end", "the last commit" * 2), "EXEC")
+        await_("the last commit", lambda: old.connect().send("INCR busy").close() or not new.is_running())
+    file = fail_over(old.kill(), new)
+    copy = shutil.copy(file, "copy.blocks")
+    assert new.pipeline("SCARD s", "EXISTS copy") == [331, 0] and "SADD" not in dabbawal("diverged", "show", file)
+    erase(new, "other")
+    await_complete(new)
+    dry_runs = [dabbawal("diverged", "replay", path, "--to", new.resp, "--dry-run") for path in (file, copy)]
+    assert dry_runs[0] == dry_runs[1]  # the erasure has emptied the shared increments in only one of them
+    replay_without_tokens(file, new)
+    assert sorted(new.call("SMEMBERS", "s")) == sorted(new.call("SMEMBERS", "copy")) == kept
+    erase(new, "s")
+    erase(new, "copy")
+    await_complete(new, 3)
+    assert not markers.find(old.dir)
+
+
+def a_change_that_cannot_fit_is_refused_before_the_work(node):
+    """Only the check in advance knows the number of elements."""
+    node.start().pipeline(*(("RPUSH", "l", *[1] * 50000) for _ in range(7)))
+    for command in ("LPOP l 350000", "COPY l copy"):
+        with node.connect() as client:
+            client.call("MULTI")
+            client.call(*command.split())
+            says(client.ask("DW.PREPARE", node.call("DW.TOKEN"), "ACCEPTRISK"), "350000 elements", "a prepared transaction")
+    assert node.call("LLEN", "l") == 350000
 
 
 def an_erasure_finds_the_earlier_copy_of_a_renamed_list(node):
@@ -137,7 +177,8 @@ def waiters_with_tokens_keep_their_order(node):
         assert [int(client.reply()[1][0][:4]) for client in clients] == [0, 340, 341, 681]
 
 
-play(waiters_with_tokens_keep_their_order, an_erasure_finds_the_earlier_copy_of_a_renamed_list,
+play(a_replay_repeats_long_commands_whose_parts_were_replicated, a_change_that_cannot_fit_is_refused_before_the_work,
+     waiters_with_tokens_keep_their_order, an_erasure_finds_the_earlier_copy_of_a_renamed_list,
      removals_by_scan_match_a_model, ordered_reads_see_the_changes_of_their_transaction, a_crash_leaves_the_old_list,
      a_rebuilt_set_is_whole_on_followers_and_in_the_feed, a_removal_may_exceed_the_size_of_a_commit,
      a_replay_repeats_a_rebuild_and_an_erasure_finds_both_copies)

@@ -8,7 +8,7 @@ bool list_end_argument(const struct cmd *cmd, size_t i, enum list_end *end) {
 
 static int pop_elements(struct key_command *e, struct collection *c, enum list_end end, uint64_t count) {
   struct slice element;
-  int rc = DW_OK;
+  int rc = collection_expect_changes(c, count, 0);
   for (uint64_t i = 0; rc == DW_OK && i < count; i++)
     if ((rc = list_pop(c, end, &element)) == DW_OK) rc = key_reply_element(e, element);
   return rc || !count ? rc : key_save(e, c, end == LIST_LEFT ? DID_LPOP : DID_RPOP);

@@ -1,6 +1,7 @@
 /* Commands that only sets have. The others are in map_commands.c. */
 #include <stdlib.h>
 
+#include "engine/collections/encoding.h"
 #include "engine/collections/map.h"
 #include "replication/server/resp/collection_commands/collection_context.h"
 #include "wal/base/status.h"
@@ -31,8 +32,9 @@ COLLECTION_COMMAND(smove, VALUE_SET) {
 }
 
 struct sample {
-  struct key_command *e;
   uint64_t wanted, left;
+  struct buf members; /* each after its length */
+  size_t *offsets;
 };
 
 /* Selection sampling, which makes every subset equally likely. */
@@ -40,14 +42,32 @@ static int pop_by_chance(void *sample, struct slice member, struct slice no_valu
   struct sample *s = sample;
   (void)no_value;
   *chosen = s->left && random_below(s->left--) < s->wanted;
-  s->wanted -= *chosen;
-  return *chosen ? key_reply_element(s->e, member) : DW_OK;
+  if (!*chosen) return DW_OK;
+  s->offsets[--s->wanted] = s->members.len;
+  return append_with_length(&s->members, member);
+}
+
+/* The scan finds the members in key order, so the reply is shuffled. */
+static int pop_by_scan(struct key_command *e, struct collection *c, uint64_t n) {
+  struct sample s = {.wanted = n, .left = c->count, .offsets = calloc(n, sizeof *s.offsets)};
+  if (!s.offsets) return dw_fail_nomem(n * sizeof *s.offsets);
+  int rc = map_erase_chosen(c, n, pop_by_chance, &s);
+  for (size_t left = n; rc == DW_OK && left; left--) {
+    const size_t i = random_below(left);
+    struct slice rest = {s.members.data + s.offsets[i], s.members.len - s.offsets[i]}, member;
+    if (take_bytes(&rest, &member)) rc = key_reply_element(e, member);
+    s.offsets[i] = s.offsets[left - 1];
+  }
+  buf_free(&s.members);
+  free(s.offsets);
+  return rc;
 }
 
 /* Replies with n members, which must not be more than the set has, and removes them. */
 static int pop_members(struct key_command *e, struct collection *c, uint64_t n) {
-  const bool clears = n > 1 && n == c->count, scans = !clears && map_erases_by_scan(c, n);
-  int rc = scans ? map_erase_chosen(c, n, pop_by_chance, &(struct sample){e, n, c->count}) : DW_OK;
+  const bool clears = n > 1 && n == c->count, scans = n && !clears && map_erases_by_scan(c, n);
+  int rc = clears ? DW_OK : collection_expect_changes(c, n, 0);
+  if (rc == DW_OK && scans) rc = pop_by_scan(e, c, n);
   for (uint64_t i = 0; rc == DW_OK && !scans && i < n; i++) {
     struct map_entry entry;
     rc = map_at(c, clears ? i : random_below(c->count), &entry);
@@ -151,6 +171,8 @@ static int combine(struct key_command *e, const struct cmd *cmd, size_t first, s
   collection_init(&k->result, &(struct keyspace){0}, 0, (struct slice){0}, VALUE_SET);
   int rc = open_sources(e, cmd, first, n, k);
   if (rc == DW_OK && k->stores) rc = key_replace(e, cmd_arg(cmd, 1), VALUE_SET, &k->result);
+  for (size_t i = 0; rc == DW_OK && k->op == UNION && i < k->set_count; i++)
+    rc = collection_expect_changes(&k->result, k->sets[i].count, k->sets[i].bytes);
   if (rc == DW_OK) rc = find_members(e, k);
   if (rc == DW_OK && k->stores && (k->found || k->result.exists)) rc = key_save(e, &k->result, did[k->op]);
   if (rc == DW_OK) rc = k->replies ? key_reply_array_at(e, at, k->found) : resp_int(e->reply, (long long)k->found);

@@ -191,6 +191,7 @@ static int put_results(struct sort *s, struct collection *list) {
 static int store_results(struct sort *s, struct slice key) {
   struct collection list;
   int rc = key_replace(s->e, key, VALUE_LIST, &list);
+  if (rc == DW_OK) rc = collection_expect_changes(&list, s->count, 0);
   if (rc == DW_OK) rc = put_results(s, &list);
   if (rc == DW_OK) rc = resp_int(s->e->reply, (long long)list.count);
   if (rc == DW_OK) rc = key_save(s->e, &list, DID_SORTSTORE);

@@ -169,6 +169,7 @@ static int store_result(struct combination *k, struct slice key) {
   const struct sort_buffer *b = &k->result;
   struct collection target;
   int rc = key_replace(k->e, key, VALUE_ZSET, &target);
+  if (rc == DW_OK) rc = collection_expect_changes(&target, sort_buffer_count(b), 0);
   for (size_t i = 0; rc == DW_OK && i < sort_buffer_count(b); i++)
     rc = zset_put(&target, sort_buffer_element(b, i), sort_buffer_item(b, i)->score);
   if (rc == DW_OK) rc = key_save(k->e, &target, stored[k->operation]);

@@ -1,4 +1,5 @@
 /* Sorted set commands that read, count, store or remove a range of ranks, scores or members. */
+#include "engine/collections/records.h"
 #include "replication/server/resp/collection_commands/zset_walk.h"
 
 /* ---- ZRANGE and its variants ----------------------------------------------------------------------- */
@@ -58,6 +59,9 @@ static int store_range(struct key_command *e, struct collection *c, const struct
   struct collection target;
   uint64_t count = 0;
   int rc = key_replace(e, key, VALUE_ZSET, &target);
+  if (rc == DW_OK && c->count > STAGE_RECORDS && (range->kind == BY_RANK || (!range->offset && range->limit < 0)))
+    rc = zset_count(c, range, &count);
+  if (rc == DW_OK) rc = collection_expect_changes(&target, count, 0);
   if (rc == DW_OK) rc = zset_walk(c, range, put_member, &target, &count);
   if (rc == DW_OK) rc = key_save(e, &target, DID_ZRANGESTORE);
   collection_close(&target);

@@ -196,6 +196,7 @@ int zset_remove_range(struct collection *c, const struct zset_range *r, zset_vis
       collection_clear(c);
       return rc;
     }
+    if ((rc = collection_expect_changes(c, *count, 0))) return rc;
   }
   struct removal removal = {c, visit, arg, {.reverse = r->reverse, .scans = map_erases_by_scan(c, *count)}};
   return zset_end_run(c, &removal.run, zset_walk(c, r, remove_member, &removal, count));
