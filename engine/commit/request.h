@@ -50,6 +50,7 @@ struct write_request {
   bool decided;           /* nothing is logged, and `verdict` is the result */
   bool behind_lock;       /* it waits only because an earlier write does (conditional/lock_waits.h) */
   bool is_long;           /* it has exceeded the leader's budget (conditional/long_write.h) */
+  bool has_long_trigger;  /* so has its trigger (conditional/write_trigger.h) */
   int verdict;
   size_t made_at;
   dw_token lock_holder;          /* of the lock for which it has last waited, or all zero */

@@ -275,7 +275,7 @@ static void decide_group(dw_engine *e, struct conditional_group *t) {
       t->waits_for = v.waits_for;
       request_list_push(&t->later, r);
     } else if (v.locking.waits) {
-      if (v.budget.state == BUDGET_ADOPTED) long_write_discard(e, r); /* the holder may be waiting for its locks */
+      if (long_write_has_result(r)) long_write_discard(e, r); /* the holder may be waiting for its locks */
       r->lock_holder = x->locks.awaited;
       request_list_push(&t->locked, r);
     } else if (rc || ends) {

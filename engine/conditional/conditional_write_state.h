@@ -53,6 +53,8 @@ struct write_view {
   bool unsettled;                   /* the write has seen data that is logged but not applied */
   bool drop;
   bool ends_group;
+  bool is_movable;                       /* a worker could repeat what the decide function has done */
+  uint64_t trigger_records;              /* how many more the trigger may read; 0 once it has exceeded that */
   bool own_run;                          /* the group has room for the write in a block of its own */
   bool untracked;                        /* set by write_view_skip_tracking */
   bool reads_group;                      /* set by write_view_read_from_group */
@@ -80,7 +82,9 @@ void tracking_add_keys(struct conditional_writes *, dw_lsn, const uint8_t *body,
 int request_own_body(dw_engine *, const struct write_request *, const uint8_t **body, size_t *n);
 
 /* Adds the trigger's records for the write to `out`, or returns the trigger's refusal. */
-int write_trigger_run(dw_engine *, struct write_view *, const struct write_request *);
+int write_trigger_run(dw_engine *, struct write_view *, struct write_request *);
+/* The same on a worker that has locked the written keys. It leaves a small write to the leader. */
+int write_trigger_run_on_worker(struct write_view *);
 
 /* The unapplied commits of an earlier primary may have set the first trigger. */
 static inline bool may_have_trigger(const dw_engine *e, dw_lsn applied) {

@@ -40,7 +40,7 @@ struct key_wait {
   size_t woken_by;
 
   /* The rest is private. */
-  bool linked, running, cancelled;
+  bool linked, running, cancelled, needs_worker;
   struct conditional_write write;
   dw_commit_fn fn;
   void *arg;

@@ -27,20 +27,14 @@ static struct key_lock lock_of_wait(const struct write_view *v) {
   return (struct key_lock){.ns = v->woken_by->ns, .key = {v->woken_by->data, v->woken_by->n}};
 }
 
-/* A woken write keeps its turn only if it locks its key at once. */
-static bool may_leave_leader(struct write_view *v) {
-  const struct awaited_key *k = v->woken_by;
-  return v->e->threads && (!k || (ns_is_database(k->ns) && long_writes_of(v->e)->running < LONG_WRITES_MAX &&
-                                  !write_view_is_locked(v, k->ns, k->data, k->n)));
-}
-
 bool write_view_begin_short(struct write_view *v) {
-  v->budget.state = v->request->is_long ? BUDGET_SPENT : may_leave_leader(v) ? BUDGET_RUNNING : BUDGET_NONE;
+  v->budget.state = v->request->is_long ? BUDGET_SPENT : v->e->threads ? BUDGET_RUNNING : BUDGET_NONE;
   return !v->request->is_long;
 }
 
 bool write_view_end_short(struct write_view *v) {
   const bool spent = v->budget.state == BUDGET_SPENT;
+  v->is_movable = write_view_may_move(v);
   v->budget.state = BUDGET_NONE;
   return spent;
 }
@@ -116,9 +110,21 @@ bool long_writes_overlap(struct write_view *v, const struct key_lock *lock, dw_t
   return long_writes_exist(l) && name_holder(long_write_holding(l, v->request->long_write, lock), holder);
 }
 
+/* A woken write keeps its turn only if it locks its key at once. */
+static bool can_move_in_turn(const struct write_view *v) {
+  return ns_is_database(v->woken_by->ns) && long_writes_of(v->e)->running < LONG_WRITES_MAX;
+}
+
+bool write_view_must_keep_waiting(struct write_view *v) {
+  if (!v->woken_by || can_move_in_turn(v)) return false;
+  dw_batch_clear(v->out);
+  return v->woken_by->wait->needs_worker = long_writes_of(v->e)->hold_back = true;
+}
+
 bool long_writes_hold_back(struct write_view *v) {
   const struct key_lock lock = lock_of_wait(v);
-  if (!ns_is_database(lock.ns) || !long_writes_overlap(v, &lock, &(dw_token){{0}})) return false;
+  const bool lacks_worker = v->woken_by->wait->needs_worker && !can_move_in_turn(v);
+  if (!ns_is_database(lock.ns) || !(lacks_worker || long_writes_overlap(v, &lock, &(dw_token){{0}}))) return false;
   write_view_wait(v, v->woken_by->wait);
   return long_writes_of(v->e)->hold_back = true;
 }
@@ -195,6 +201,7 @@ static void leave_slot(dw_engine *e, struct long_slot *slot) {
   log_role_take(e);
   if (w->request) long_write_let_go(e, w->request);
   engine_unlock(e);
+  engine_write_trigger(e)->ops->free_worker_state(w->trigger_state);
   pthread_mutex_lock(&l->mu);
   slot->write = NULL;
   l->running--;
@@ -210,13 +217,14 @@ static void leave_slot(dw_engine *e, struct long_slot *slot) {
 static void run_slot(void *arg) {
   struct long_slot *slot = arg;
   struct long_write *w = slot->write;
-  long_write_work(slot->e, w);
+  if (w->rc == DW_OK) long_write_work(slot->e, w);
   return_request(slot->e, w);
   leave_slot(slot->e, slot);
   lock_set_free(&w->locks);
   buf_free(&w->out.body);
   wal_block_unref(w->block);
   buf_free(&w->increments);
+  buf_free(&w->own);
   free(w);
 }
 
@@ -262,6 +270,18 @@ static dw_write_options options_like(const struct write_request *r) {
   return o;
 }
 
+static int copy_operations(struct write_view *v, struct long_write *w) {
+  struct slice own = {0};
+  w->out.ops = v->out->ops;
+  w->out.ext_bytes = v->out->ext_bytes;
+  int rc = v->drop ? DW_OK : write_view_batch(v, &own.data, &own.n);
+  if (rc == DW_OK) rc = append_slice(&w->own, own);
+  if (rc == DW_OK) rc = append_slice(&w->out.body, buf_slice(&v->out->body));
+  if (rc == DW_OK) rc = append_slice(&w->increments, buf_slice(&v->e->conditional_writes->increments));
+  if (rc) w->error = dw_error_keep();
+  return rc;
+}
+
 /* A write that starts again because of a key reserves that key. Otherwise all writes that wait for one key would start
  * together, and all but one would have to start again. */
 static int start(struct write_view *v, write_decide_fn work, void *arg) {
@@ -284,6 +304,7 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .options = options_like(r),
                                      .user = r->user,
                                      .prepares = v->locking.takes,
+                                     .has_long_trigger = r->has_long_trigger,
                                      .awaited_lsn = x->partial || !write_view_tag(v) || v->woken_by ? v->lsn - 1 : 0,
                                      .reserved_hash = r->wanted_hash,
                                      .failed_changes = x->locks.failed_changes,
@@ -291,7 +312,8 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .turn = *v->turn,
                                      .out.tag = write_view_tag(v),
                                      .request = r};
-  if (v->woken_by) {
+  if (!work) slot->write->rc = copy_operations(v, slot->write);
+  if (v->woken_by && !write_view_is_locked(v, v->woken_by->ns, v->woken_by->data, v->woken_by->n)) {
     const struct key_lock lock = lock_of_wait(v);
     (void)lock_set_add(&slot->write->locks, &lock); /* without memory, the worker locks the key as usual */
   }
@@ -315,9 +337,13 @@ static bool has_hidden_live_key(const struct write_view *v, const struct long_wr
 
 /* After a failed append, the worker may have missed a prepared transaction's lock that was only seemingly released. */
 static bool must_restart(const struct write_view *v, const struct long_write *w) {
-  return w->needs_restart || w->out.tag != write_view_tag(v) ||
+  return w->needs_restart || w->out.tag != write_view_tag(v) || (w->trigger_state && w->turn.epoch != v->turn->epoch) ||
          w->failed_changes != engine_key_locks(v->e)->failed_changes ||
          (w->rc == DW_OK && (has_read_expired_key(v, w) || has_hidden_live_key(v, w)));
+}
+
+bool long_write_has_result(const struct write_request *r) {
+  return r->long_write && r->long_write->finished;
 }
 
 void long_write_discard(dw_engine *e, struct write_request *r) {
@@ -342,18 +368,28 @@ static int restart(struct write_view *v, const struct long_write *w, write_decid
   return rc ? rc : write_view_await_holder(v, &awaited);
 }
 
+bool long_write_restart_if_needed(struct write_view *v, int *rc) {
+  const struct long_write *w = v->request->long_write;
+  if (!must_restart(v, w)) return false;
+  *rc = restart(v, w, w->work, w->arg);
+  return true;
+}
+
 /* The operations are copied, because the write may still be postponed and decided again. */
 static int adopt(struct write_view *v, const struct long_write *w, dw_batch *out) {
   struct key_lock lock;
   if (w->rc) return dw_fail_again(w->rc, &w->error);
   struct buf body = out->body;
-  int rc = append_slice(&body, buf_slice(&w->out.body));
+  const size_t copied = w->trigger_state ? w->decided_bytes : w->out.body.len;
+  int rc = append_slice(&body, (struct slice){w->out.body.data, copied});
   *out = w->out;
   out->body = body;
+  if (w->trigger_state) out->ops = w->decided_ops;
+  if (rc == DW_OK && w->trigger_state) rc = write_trigger_adopt(v, w);
   if (rc == DW_OK) rc = append_slice(&v->e->conditional_writes->increments, buf_slice(&w->increments));
   for (struct slice rest = buf_slice(&w->locks.locks); rc == DW_OK && w->prepares && key_lock_next(&rest, &lock);)
     rc = write_view_lock_read(v, &lock);
-  v->own_writes_bytes = body.len - out->ext_bytes; /* the decide function reads none of these keys any more */
+  v->own_writes_bytes = out->body.len - out->ext_bytes; /* the decide function reads none of these keys any more */
   v->budget.state = BUDGET_ADOPTED;
   return rc;
 }
@@ -370,10 +406,12 @@ struct wal_block *long_write_take_block(struct write_view *v, struct slice body)
 
 int write_view_run_long(struct write_view *v, dw_batch *out, write_decide_fn work, void *arg) {
   struct long_write *w = v->request->long_write;
-  v->request->is_long = true;
+  v->request->is_long = work != NULL;
   long_writes_begin_group(long_writes_of(v->e));
-  if (!w) return start(v, work, arg);
-  return must_restart(v, w) ? restart(v, w, work, arg) : adopt(v, w, out);
+  int rc = DW_OK;
+  if (w && w->work != work) long_write_discard(v->e, v->request);
+  if (!v->request->long_write) return start(v, work, arg);
+  return long_write_restart_if_needed(v, &rc) ? rc : adopt(v, v->request->long_write, out);
 }
 
 /* ---- names ----------------------------------------------------------------------------------------- */

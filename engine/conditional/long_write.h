@@ -36,6 +36,10 @@ bool write_view_end_short(struct write_view *);
  * that first, and then stays in the leader. */
 int write_view_run_long(struct write_view *, dw_batch *out, write_decide_fn work, void *arg);
 
+/* For a write that may have been woken (key_waits.h), before write_view_run_long. Returns true if it cannot move
+ * without losing its turn. `out` is then empty, and the write must keep waiting; it is woken again. */
+bool write_view_must_keep_waiting(struct write_view *);
+
 /* Call this often in work that does not read keys, and return its error. */
 int write_view_step(struct write_view *);
 /* Like write_view_step, before work that is known to be long. */
@@ -43,6 +47,9 @@ int write_view_expect_long(struct write_view *);
 bool write_view_may_move(const struct write_view *); /* true if write_view_expect_long would fail */
 
 bool write_view_on_worker(const struct write_view *);
+bool write_view_worker_prepares(const struct write_view *); /* its operations become a prepared transaction */
+/* For a worker. Locks the key as a read does. */
+int write_view_lock_key(struct write_view *, uint8_t ns, const void *key, size_t klen);
 /* For a worker. The snapshot is up to date for the keys that it has read, and for their elements, but lacks its own
  * writes. The caller destroys it. */
 int write_view_store_snapshot(struct write_view *, dw_snapshot **);

@@ -49,10 +49,12 @@ void long_writes_begin_group(struct long_writes *);
 void long_writes_end_group(dw_engine *, struct conditional_group *);
 void long_write_release(dw_engine *, struct long_write *);               /* its result will be logged */
 WITHOUT_MU void long_write_discard(dw_engine *, struct write_request *); /* it will not, so the request starts again */
+bool long_write_has_result(const struct write_request *);
 /* For an adopted result. Returns the block that the worker has built, which the caller then owns. Returns NULL if there
  * is none, or if the commit's final `body` is another one, as it is with an idempotency token. */
 struct wal_block *long_write_take_block(struct write_view *, struct slice body);
-/* For a woken write. If a long write has its key, it keeps waiting in its place, and this returns true. */
+/* For a woken write. If a long write has its key, or it needs a worker and none is free, it keeps waiting in its place,
+ * and this returns true. */
 bool long_writes_hold_back(struct write_view *);
 /* These return false if no other long write has such a lock, and otherwise set *holder. */
 bool long_writes_overlap(struct write_view *, const struct key_lock *, dw_token *holder);

@@ -9,12 +9,13 @@
 
 struct long_write {
   /* These do not change. */
-  write_decide_fn work;
+  write_decide_fn work; /* NULL: it runs only the trigger, for `own` and for what the leader has put into `out` */
   void *arg;
   uint64_t age; /* the request's number; a lower one is older */
   dw_write_options options;
   uint32_t user;
-  bool prepares;
+  bool prepares, has_long_trigger;
+  struct buf own;                /* without `work`: the request's own operations */
   dw_lsn awaited_lsn;            /* the writes up to here may be untracked, upgrade the format or wake this one */
   uint64_t reserved_hash;        /* of the key that has ended its last attempt, or 0 */
   uint64_t failed_changes;       /* of the prepared locks, when it began */
@@ -29,6 +30,9 @@ struct long_write {
   dw_batch out;
   struct wal_block *block; /* a large `out`, compressed; or NULL */
   struct buf increments;
+  void *trigger_state;  /* set if it has the lock of the trigger's module */
+  size_t decided_bytes; /* the size of `out` before the trigger's records */
+  uint32_t decided_ops;
   int rc;
   struct dw_message error;
   uint64_t first_deadline_ms; /* of the keys that it has found, or 0 */
@@ -52,7 +56,14 @@ struct long_write {
 const struct long_write *long_write_holding(const struct long_writes *, const struct long_write *self,
                                             const struct key_lock *);
 dw_token long_write_token(enum long_wait, uint64_t age);
-/* long_write_worker.c. Runs the work, and stores its result. */
+/* For a write that has a finished worker. Starts it again and returns true if the result is not valid; *rc is then the
+ * error to pass on. */
+bool long_write_restart_if_needed(struct write_view *, int *rc);
+/* write_trigger.c. Adds the operations after `decided_bytes` to the leader's batch. */
+int write_trigger_adopt(struct write_view *, const struct long_write *);
+/* long_write_worker.c. Waits until the store has all writes that were decided before this call. */
+int long_write_await_log(struct write_view *);
+/* Runs the work, and stores its result. */
 WITHOUT_MU void long_write_work(dw_engine *, struct long_write *);
 
 #endif

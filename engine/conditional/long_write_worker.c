@@ -93,12 +93,18 @@ int long_write_lock(struct write_view *v, const struct key_lock *lock, const uin
   return lock_set_covers(&v->worker->locks, lock) ? DW_OK : take_lock(v, lock, logged_key);
 }
 
+int long_write_await_log(struct write_view *v) {
+  (void)long_write_begin_reading(v);
+  const dw_lsn end = v->e->conditional_writes->end;
+  long_write_end_reading(v);
+  return await_applied(v, end);
+}
+
 /* The leader then has no operation to check. */
-static int lock_written_keys(struct write_view *v) {
-  const dw_batch *out = v->out;
+static int lock_written_keys(struct write_view *v, const struct buf *body, size_t at) {
   struct wal_op op;
   int rc = DW_OK;
-  for (size_t at = out->ext_bytes; rc == DW_OK && body_next_op(out->body.data, out->body.len, &at, &op) == DW_OK;) {
+  while (rc == DW_OK && body_next_op(body->data, body->len, &at, &op) == DW_OK) {
     if (!ns_is_database(op.key[0])) continue;
     const struct key_lock lock = key_lock_of_op(&op);
     rc = take_lock(v, &lock, NULL);
@@ -149,19 +155,26 @@ static void build_block(dw_engine *e, struct long_write *w) {
                                   .ops = out->ops,
                                   .kind = out->kind,
                                   .user = w->user};
-  if (r.body_bytes < OWN_BLOCK_BYTES || w->prepares || log_build(e, &r, 1, &w->block)) w->block = NULL;
+  if (r.body_bytes < OWN_BLOCK_BYTES || w->prepares || w->trigger_state || log_build(e, &r, 1, &w->block))
+    w->block = NULL;
 }
 
 void long_write_work(dw_engine *e, struct long_write *w) {
   C_LOCALE_GUARD;
   struct write_view v = {.e = e, .turn = &w->turn, .lsn = w->turn.written + 1, .out = &w->out, .worker = w};
   if (w->locks.hashes.count) w->rc = await_applied(&v, w->awaited_lsn); /* the leader has locked a key for it */
-  if (w->rc == DW_OK) w->rc = w->work(w->arg, &v, &w->out);
-  if (w->rc == DW_OK) w->rc = lock_written_keys(&v);
+  if (w->rc == DW_OK && w->work) w->rc = w->work(w->arg, &v, &w->out);
+  if (w->rc == DW_OK) w->rc = lock_written_keys(&v, &w->own, 0);
+  if (w->rc == DW_OK) w->rc = lock_written_keys(&v, &w->out.body, w->out.ext_bytes);
+  if (w->rc == DW_OK) w->rc = write_trigger_run_on_worker(&v);
   if (w->rc == DW_OK) build_block(e, w);
   w->took_ms = (engine_now_ns(e) - w->turn.now_ns) / 1000000u + 1;
   if (w->rc == DW_OK) w->rc = await_hidden_keys(&v);
-  if (w->rc) w->error = dw_error_keep();
+  if (w->rc) {
+    w->error = dw_error_keep();
+    engine_write_trigger(e)->ops->free_worker_state(w->trigger_state); /* it may still have an iterator of the store */
+    w->trigger_state = NULL;
+  }
   w->needs_restart |= v.waits_for != 0;
   recent_writes_destroy(v.own_writes);
 }
@@ -174,6 +187,10 @@ int long_write_note_increment(struct write_view *v, uint32_t op, int64_t delta) 
 
 bool write_view_on_worker(const struct write_view *v) {
   return v->worker != NULL;
+}
+
+bool write_view_worker_prepares(const struct write_view *v) {
+  return v->worker->prepares;
 }
 
 /* A trigger and a prepare need all operations at once. */

@@ -3,7 +3,8 @@
 
 #include <string.h>
 
-#include "engine/conditional/conditional_write_state.h"
+#include "engine/conditional/long_write_internal.h"
+#include "wal/base/minmax.h"
 
 struct write_trigger *engine_write_trigger(const dw_engine *e) {
   return &e->conditional_writes->trigger;
@@ -34,10 +35,16 @@ int write_view_note_increment(struct write_view *v, uint32_t op, int64_t delta) 
   return buf_append(&v->e->conditional_writes->increments, &(struct wal_added){op, delta}, sizeof(struct wal_added));
 }
 
+/* ---- running --------------------------------------------------------------------------------------- */
+
+static bool is_swept(const struct wal_commit *decided) {
+  return decided->op_count && decided->ext_bytes && decided->ext[0] == EXT_SWEPT;
+}
+
 /* The sweep's extension counts its deletes from the end of the commit, so there the records go first. */
 static int add_records(const struct trigger_ops *ops, dw_batch *to, const struct wal_commit *decided,
                        const struct buf *from) {
-  const bool first = decided->op_count && (decided->ext_bytes && decided->ext[0] == EXT_SWEPT);
+  const bool first = is_swept(decided);
   struct wal_op op;
   int rc = buf_reserve(&to->body, from->len);
   if (rc) return rc;
@@ -55,27 +62,129 @@ static int add_records(const struct trigger_ops *ops, dw_batch *to, const struct
   return DW_OK;
 }
 
-/* While the trigger runs, the view shows the state before the write. */
-int write_trigger_run(dw_engine *e, struct write_view *v, const struct write_request *r) {
-  struct conditional_writes *x = e->conditional_writes;
-  const struct trigger_ops *ops = x->trigger.ops;
-  const dw_batch decided = x->out;
-  struct triggering_write w = {.increments = (const struct wal_added *)(void *)x->increments.data,
-                               .increments_n = x->increments.len / sizeof(struct wal_added)};
-  size_t own_n = 0;
-  int rc = v->drop || !r->ops ? DW_OK : request_own_body(e, r, &w.own.body, &own_n);
-  w.own.body_bytes = (uint32_t)own_n;
-  if (decided.ops)
+static inline struct triggering_write describe(struct slice own, const dw_batch *decided,
+                                               const struct buf *increments) {
+  struct triggering_write w = {.own = {.body = own.data, .body_bytes = (uint32_t)own.n},
+                               .increments = (const struct wal_added *)(void *)increments->data,
+                               .increments_n = increments->len / sizeof(struct wal_added)};
+  if (decided->ops)
     w.decided =
-        (struct wal_commit){decided.ops, decided.body.data + decided.ext_bytes,
-                            (uint32_t)decided.body.len - decided.ext_bytes, decided.body.data, decided.ext_bytes};
-  if (rc || !(ops->touches(e, w.own.body, own_n) || ops->touches(e, w.decided.body, w.decided.body_bytes))) return rc;
+        (struct wal_commit){decided->ops, decided->body.data + decided->ext_bytes,
+                            (uint32_t)decided->body.len - decided->ext_bytes, decided->body.data, decided->ext_bytes};
+  return w;
+}
+
+static bool touches(const dw_engine *e, const struct triggering_write *w) {
+  const struct trigger_ops *ops = engine_write_trigger(e)->ops;
+  return ops->touches(e, w->own.body, w->own.body_bytes) || ops->touches(e, w->decided.body, w->decided.body_bytes);
+}
+
+/* While the trigger runs, the view shows the state before the write. */
+static int run(struct write_view *v, const struct triggering_write *w, struct buf *records) {
+  const struct trigger_ops *ops = engine_write_trigger(v->e)->ops;
+  const dw_batch decided = *v->out;
   recent_writes_destroy(v->own_writes);
   v->own_writes = NULL;
-  v->own_writes_bytes = x->records.len = 0;
-  x->out = (dw_batch){.body = x->records, .tag = decided.tag};
-  rc = ops->run(v, &w, &x->out);
-  x->records = x->out.body;
-  x->out = decided;
-  return rc || !x->records.len ? rc : add_records(ops, &x->out, &w.decided, &x->records);
+  v->own_writes_bytes = records->len = 0;
+  *v->out = (dw_batch){.body = *records, .tag = decided.tag};
+  const int rc = ops->run(v, w, v->out);
+  *records = v->out->body;
+  *v->out = decided;
+  return rc || !records->len ? rc : add_records(ops, v->out, &w->decided, records);
+}
+
+/* ---- on a worker ----------------------------------------------------------------------------------- */
+
+int write_trigger_lock(struct write_view *v) {
+  const uint8_t name[] = {engine_write_trigger(v->e)->ops->lock_ns, 0};
+  const struct key_lock lock = {.ns = name[0], .key = {name + 1, 1}};
+  if (!v->worker) return write_view_await_long_write(v, &lock);
+  const int rc = long_write_lock(v, &lock, name);
+  return rc ? rc : long_write_await_log(v);
+}
+
+void **write_trigger_worker_state(struct write_view *v) {
+  return &v->worker->trigger_state;
+}
+
+/* A worker that already has the module's lock runs one of the module's own writes. */
+int write_trigger_run_on_worker(struct write_view *v) {
+  struct long_write *w = v->worker;
+  if (w->trigger_state || w->prepares || !(w->has_long_trigger || w->out.ops > TRIGGER_SHORT_RECORDS)) return DW_OK;
+  const struct triggering_write write = describe(buf_slice(&w->own), &w->out, &w->increments);
+  const bool is_due = long_write_begin_reading(v) && engine_write_trigger(v->e)->in_use && touches(v->e, &write);
+  long_write_end_reading(v);
+  struct buf records = {0};
+  w->decided_bytes = w->out.body.len;
+  w->decided_ops = w->out.ops;
+  const int rc = is_due ? run(v, &write, &records) : DW_OK;
+  buf_free(&records);
+  return rc;
+}
+
+/* ---- in the leader --------------------------------------------------------------------------------- */
+
+int write_trigger_expect(struct write_view *v, uint64_t records) {
+  if (v->worker) return DW_OK;
+  v->trigger_records -= least(v->trigger_records, records);
+  return v->trigger_records ? DW_OK : dw_fail(DW_WOULD_BLOCK, "this write must move to a worker");
+}
+
+int write_trigger_adopt(struct write_view *v, const struct long_write *w) {
+  struct write_trigger *t = engine_write_trigger(v->e);
+  const struct wal_commit added = {.op_count = w->out.ops - w->decided_ops,
+                                   .body = w->out.ops ? w->out.body.data + w->decided_bytes : NULL,
+                                   .body_bytes = (uint32_t)(w->out.body.len - w->decided_bytes)};
+  v->own_writes_bytes = v->out->body.len - v->out->ext_bytes; /* the module reads none of these keys */
+  t->internal = true;
+  if (added.op_count && v->out->kind == BATCH_PLAIN) v->out->kind = BATCH_NEWER;
+  return t->ops->adopt(v, w->trigger_state, &added, v->out);
+}
+
+/* Returns the next operation that the trigger depends on, as encoded, or an empty slice. */
+static struct slice next_change(struct slice body, size_t *at) {
+  struct wal_op op;
+  for (size_t start = *at; body_next_op(body.data, body.n, at, &op) == DW_OK; start = *at)
+    if (ns_is_database(op.key[0]) || op.key[0] == NS_ELEMENTS) return (struct slice){body.data + start, *at - start};
+  return (struct slice){0};
+}
+
+/* The decide function has run again since the worker began, at another LSN and time. */
+static bool has_same_changes(const struct write_view *v, const struct long_write *w, struct slice own) {
+  const struct slice then = {w->out.body.data, w->decided_bytes};
+  size_t at = v->out->ext_bytes, at_then = w->out.ext_bytes;
+  for (struct slice op = {.n = 1}; op.n;) {
+    op = next_change(buf_slice(&v->out->body), &at);
+    if (!slice_equal(op, next_change(then, &at_then))) return false;
+  }
+  return own.n == w->own.len &&
+         slice_equal(buf_slice(&w->increments), buf_slice(&v->e->conditional_writes->increments));
+}
+
+/* A decide function that can move does so too, because it may choose other changes in each run. */
+static int move_to_worker(struct write_view *v, struct write_request *r, int rc) {
+  r->has_long_trigger = true;
+  if (!v->is_movable) return write_view_run_long(v, v->out, NULL, NULL);
+  if (r->long_write) long_write_discard(v->e, r);
+  r->is_long = v->next_group = true;
+  return rc;
+}
+
+int write_trigger_run(dw_engine *e, struct write_view *v, struct write_request *r) {
+  struct conditional_writes *x = e->conditional_writes;
+  const struct long_write *done = r->long_write;
+  struct slice own = {0};
+  int rc = v->drop || !r->ops ? DW_OK : request_own_body(e, r, &own.data, &own.n);
+  const struct triggering_write w = describe(own, &x->out, &x->increments);
+  if (rc || !touches(e, &w)) return rc;
+  if (done && !done->work) {
+    if (long_write_restart_if_needed(v, &rc)) return rc;
+    if (done->rc) return dw_fail_again(done->rc, &done->error);
+    if (done->trigger_state && has_same_changes(v, done, own)) return write_trigger_adopt(v, done);
+  }
+  const bool may_move = e->threads && !(done && done->has_long_trigger) && !v->woken_by && !v->locking.takes &&
+                        !v->locking.releases && !is_swept(&w.decided);
+  v->trigger_records = !may_move ? UINT64_MAX : r->has_long_trigger ? 1 : TRIGGER_SHORT_RECORDS;
+  rc = run(v, &w, &x->records);
+  return v->trigger_records ? rc : move_to_worker(v, r, rc);
 }

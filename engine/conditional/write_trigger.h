@@ -1,5 +1,9 @@
 /* A trigger lets a module refuse writes to some keys, or add records of its own to their commits. The log leader runs
- * it after a write's decide function, and only while it is `in_use`. Everything here requires the log role. */
+ * it after a write's decide function, and only while it is `in_use`. Everything here requires the log role.
+ *
+ * A large write runs its trigger on a worker instead (long_write.h). That worker takes the module's lock, for which the
+ * module's own writes wait, and works with a private copy of the module's state. Clients' writes to other keys go on.
+ */
 #ifndef DW_ENGINE_CONDITIONAL_WRITE_TRIGGER_H
 #define DW_ENGINE_CONDITIONAL_WRITE_TRIGGER_H
 
@@ -13,8 +17,11 @@ struct triggering_write {
   size_t increments_n;
 };
 
+#define TRIGGER_SHORT_RECORDS 2048u /* the leader reads about this many records for one write */
+
 struct trigger_ops {
   uint32_t feature; /* the BLOCK_FEATURE_* of a log in which keys may have the trigger */
+  uint8_t lock_ns;  /* a namespace of the module, which names its lock */
 
   /* Runs before each write is decided. Sets `loaded` and `in_use`, and has the errors of write_view_get. */
   int (*begin)(struct write_view *);
@@ -28,6 +35,9 @@ struct trigger_ops {
    * also get copies of the write's operations. Only those for which `owns_op` returns true are logged. */
   int (*run)(struct write_view *, const struct triggering_write *, dw_batch *out);
   bool (*owns_op)(const struct wal_op *);
+  /* Appends the operations of a worker to `out`, and completes what needs the commit's LSN. It may run repeatedly. */
+  int (*adopt)(struct write_view *, const void *worker_state, const struct wal_commit *, dw_batch *out);
+  void (*free_worker_state)(void *); /* any thread; accepts NULL */
 };
 
 struct write_trigger {
@@ -44,5 +54,15 @@ bool write_view_has_trigger(struct write_view *, const void *key, size_t klen);
 /* Returns the error with which the trigger would refuse an increment of the key. For a decide function that must know
  * this in advance, or whose increment is a fraction. */
 int write_view_check_increment(struct write_view *, const void *key, size_t klen, bool is_fraction);
+
+/* ---- for the module -------------------------------------------------------------------------------- */
+
+/* For `run`, before it reads this many records. Pass an error on; the write may then move to a worker. */
+int write_trigger_expect(struct write_view *, uint64_t records);
+/* In the leader, makes the write wait if a worker has the module's lock. A worker takes the lock, and waits until the
+ * store has all earlier writes. Pass an error on. */
+int write_trigger_lock(struct write_view *);
+/* For a worker that has the lock. It may read the module's records once it has stored a state here. */
+void **write_trigger_worker_state(struct write_view *);
 
 #endif

@@ -119,7 +119,7 @@ static int look_on_worker(struct write_view *v, const uint8_t *key, size_t klen,
   int rc = DW_OK;
   if (ns_is_database(key[0]))
     rc = long_write_lock(v, &(struct key_lock){.ns = key[0], .key = {key + 1, klen - 1}}, key);
-  else if (key[0] != NS_ELEMENTS && key[0] != NS_DEADLINES)
+  else if (key[0] != NS_ELEMENTS && key[0] != NS_DEADLINES && !*write_trigger_worker_state(v))
     rc = dw_fail(DW_INVALID,
                  "nothing was done: a write that has moved to a worker can read only keys and their elements");
   if (rc == DW_OK) rc = find_own_write(v, key, klen, &c);
@@ -210,6 +210,15 @@ int write_view_get(struct write_view *v, uint8_t ns, const void *key, size_t kle
 int write_view_get_any(struct write_view *v, uint8_t ns, const void *key, size_t klen, write_view_value_fn see,
                        void *arg) {
   return get(v, ns, key, klen, &(struct seeing){.see = see, .arg = arg, .any_type = true});
+}
+
+int write_view_lock_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
+  struct read_key k;
+  int rc = read_key(&k, ns, key, klen);
+  if (rc) return rc;
+  rc = long_write_lock(v, &(struct key_lock){.ns = ns, .key = {key, klen}}, k.internal);
+  read_key_free(&k);
+  return rc;
 }
 
 bool write_view_has_written(struct write_view *v, uint8_t ns, const void *key, size_t klen) {

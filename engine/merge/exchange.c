@@ -273,7 +273,10 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   merge_visible(&m->record, &rule, &before);
   merge_visible(&m->joined, &rule, &after);
   int rc = merge_key_apply_rule(m, v, out, k);
-  if (rc == DW_OK && !same_value(&before, &after)) rc = merge_key_show(v, out, k, rule, &after);
+  if (rc == DW_OK && !same_value(&before, &after))
+    rc = m->pending_lsn && k->has_field
+             ? merge_change_field(&m->unsaved, &(struct keyspace){.log = v, .out = out}, k, rule, &after)
+             : merge_key_show(v, out, k, rule, &after);
   for (uint32_t at = 0; rc == DW_OK && (loser = merge_next_new_loser(&m->record, &m->joined, &rule, &at));)
     rc = merge_log_conflict(m, v, out, loser, merge_winner(&m->joined, &rule));
   return rc ? rc : merge_key_store(m, out, &m->joined);
@@ -343,7 +346,7 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
 int merge_incoming_end(struct write_view *v, dw_batch *out) {
   struct merge *m;
   const int rc = merge_begin(v, &m);
-  return rc ? rc : merge_save_mark(m, v, out);
+  return rc ? rc : m->pending_lsn ? merge_save_fields(&m->unsaved) : merge_save_mark(m, v, out);
 }
 
 /* ---- progress -------------------------------------------------------------------------------------- */

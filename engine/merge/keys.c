@@ -4,6 +4,7 @@
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
@@ -11,6 +12,7 @@
 #include "engine/txn/counter.h"
 
 #define KEY_AND_FIELD_BYTES 65000u
+#define UNSAVED_COST (24u << 20) /* a link sees only the saved changes when it limits the size of its write */
 #define ADOPTED_BYTES (1u << 20) /* a write that has reached this size leaves the rest of a collection for the next */
 
 struct merge_rule merge_rule_of(const struct merge_state *s, struct slice key) {
@@ -21,7 +23,8 @@ struct merge_rule merge_rule_of(const struct merge_state *s, struct slice key) {
 struct merge_writer merge_writer_of(struct merge *m, struct write_view *v) {
   const uint64_t time = hybrid_clock_next(&m->clock, merge_write_ms(v));
   m->wrote = true;
-  return (struct merge_writer){m->origin, write_view_lsn(v), time, write_view_now_ms(v)};
+  return (struct merge_writer){m->origin, m->pending_lsn ? m->pending_lsn : write_view_lsn(v), time,
+                               write_view_now_ms(v)};
 }
 
 struct merge_key_label merge_key_label(dw_engine *e, struct slice key) {
@@ -57,6 +60,7 @@ int merge_key_load(struct merge *m, struct write_view *v, const struct merge_key
                    KEY_AND_FIELD_BYTES);
   m->record_key.len = m->stored.len = 0;
   int rc = buf_reserve(&m->record_key, n);
+  if (rc == DW_OK && m->pending_lsn) rc = write_view_lock_key(v, database_ns(k->database), k->key.data, k->key.n);
   if (rc) return rc;
   uint8_t *p = m->record_key.data;
   p[0] = (uint8_t)k->database;
@@ -120,21 +124,37 @@ int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const
 
 /* ---- the user's key -------------------------------------------------------------------------------- */
 
-static int show_field(struct write_view *v, dw_batch *out, const struct merge_key *k, uint8_t type,
-                      const struct merge_visible *shown) {
-  const bool hash = type == VALUE_HASH;
-  struct collection c;
-  uint64_t removed = 0;
-  int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, database_ns(k->database), k->key, type);
-  if (rc == DW_OK && shown->exists) {
-    rc = map_put(&c, k->field, (struct slice){shown->value, hash ? shown->vlen : 0}, NULL);
-    if (rc == DW_OK) rc = collection_save(&c, hash ? DID_HSET : DID_SADD);
-  } else if (rc == DW_OK) {
-    rc = map_remove(&c, k->field, &removed);
-    if (rc == DW_OK && removed) rc = collection_save(&c, hash ? DID_HDEL : DID_SREM);
-  }
-  collection_close(&c);
+int merge_save_fields(struct changed_fields *f) {
+  if (f->did && !f->c.count && f->c.saved_count > TRIGGER_SHORT_RECORDS) collection_clear(&f->c); /* logs no deletes */
+  const int rc = f->did ? collection_save(&f->c, f->did) : DW_OK;
+  collection_close(&f->c);
+  *f = (struct changed_fields){0};
   return rc;
+}
+
+int merge_change_field(struct changed_fields *f, const struct keyspace *space, const struct merge_key *k,
+                       struct merge_rule rule, const struct merge_visible *shown) {
+  const uint8_t ns = database_ns(k->database), type = merge_rule_type(rule);
+  const bool hash = type == VALUE_HASH;
+  const enum collection_operation does = shown->exists ? (hash ? DID_HSET : DID_SADD) : (hash ? DID_HDEL : DID_SREM);
+  uint64_t removed = 0;
+  int rc = DW_OK;
+  if (f->did != does || f->c.ns != ns || !slice_equal(f->c.key, k->key) || records_cost(&f->c) >= UNSAVED_COST) {
+    if (f->c.type) rc = merge_save_fields(f);
+    if (rc || (rc = collection_open(&f->c, space, ns, k->key, type))) return rc;
+  }
+  rc = shown->exists ? map_put(&f->c, k->field, (struct slice){shown->value, hash ? shown->vlen : 0}, NULL)
+                     : map_remove(&f->c, k->field, &removed);
+  if (shown->exists || removed) f->did = does;
+  return rc;
+}
+
+static int show_field(struct write_view *v, dw_batch *out, const struct merge_key *k, struct merge_rule rule,
+                      const struct merge_visible *shown) {
+  struct changed_fields f = {0};
+  const int rc = merge_change_field(&f, &(struct keyspace){.log = v, .out = out}, k, rule, shown);
+  if (rc) collection_close(&f.c);
+  return rc ? rc : merge_save_fields(&f);
 }
 
 static int see_reserved(void *arg, const struct value_head *head, const char *val, size_t n) {
@@ -148,7 +168,7 @@ int merge_key_show(struct write_view *v, dw_batch *out, const struct merge_key *
   const uint8_t ns = database_ns(k->database);
   struct value_head head = {.deadline_ms = shown->deadline_ms};
   int rc = DW_OK;
-  if (k->has_field) return show_field(v, out, k, merge_rule_type(rule), shown);
+  if (k->has_field) return show_field(v, out, k, rule, shown);
   if (!shown->exists) return batch_delete_in(out, ns, k->key.data, k->key.n);
   if (rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED) /* local reservations outlive a merge */
     rc = write_view_get(v, ns, k->key.data, k->key.n, see_reserved, &head.first_reserved);

@@ -3,11 +3,14 @@
 #include "engine/collections/changes.h"
 #include "engine/collections/map.h"
 #include "engine/commit/batch.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/expiry/swept.h"
 #include "engine/feed/filter.h"
 #include "engine/merge/state.h"
 #include "engine/txn/counter.h"
+
+#define MIN_RECORD_BYTES 23u /* with its stored key, but without the user's key and the field */
 
 struct local {
   struct merge *m;
@@ -83,17 +86,26 @@ static int show_change(struct local *l) {
 }
 
 /* A commit that another cluster could not merge in one write would stop its link. */
-static int update_loaded(struct local *l, const struct merge_key *k, const struct merge_update *u) {
-  const int rc = merge_key_update(l->m, l->view, l->out, k, u);
-  if (rc || l->m->record_bytes <= DW_MAX_LINKED_COMMIT_BYTES) return rc;
+static int check_size(uint64_t record_bytes) {
+  if (record_bytes <= DW_MAX_LINKED_COMMIT_BYTES) return DW_OK;
   return dw_fail(DW_INVALID,
                  "nothing was written: one commit can change at most %u bytes of linked keys and their merge records; "
                  "write or delete fewer keys at once",
                  DW_MAX_LINKED_COMMIT_BYTES);
 }
 
+static int update_loaded(struct local *l, const struct merge_key *k, const struct merge_update *u) {
+  const int rc = merge_key_update(l->m, l->view, l->out, k, u);
+  return rc ? rc : check_size(l->m->record_bytes);
+}
+
+static int load(struct local *l, const struct merge_key *k) {
+  const int rc = write_trigger_expect(l->view, 1);
+  return rc ? rc : merge_key_load(l->m, l->view, k);
+}
+
 static int update(struct local *l, const struct merge_key *k, const struct merge_update *u) {
-  const int rc = merge_key_load(l->m, l->view, k);
+  const int rc = load(l, k);
   return rc ? rc : update_loaded(l, k, u);
 }
 
@@ -111,26 +123,26 @@ static int open_map(struct local *l, const struct merge_key *k, struct collectio
   return collection_open(c, &(struct keyspace){.log = l->view}, database_ns(k->database), k->key, type);
 }
 
-/* Copies the fields that the key has into the buffer `fields`. */
-static int list_fields(struct local *l, const struct merge_key *k) {
-  struct buf *fields = &l->m->fields;
+static int append_field(void *fields, struct slice field, struct slice value) {
+  (void)value;
+  return append_with_length(fields, field);
+}
+
+/* Copies the fields that the key has into the buffer `fields`. At most `kept` of them will get no new record. */
+static int list_fields(struct local *l, const struct merge_key *k, uint64_t kept) {
   struct collection c;
-  struct map_entry entry;
-  uint8_t length[VARINT64_BYTES];
-  fields->len = 0;
+  l->m->fields.len = 0;
   int rc = open_map(l, k, &c);
-  for (uint64_t slot = 0; rc == DW_OK && slot < c.count; slot++) {
-    rc = map_at(&c, slot, &entry);
-    if (rc == DW_OK) rc = buf_append(fields, length, varint64_put(length, entry.field.n));
-    if (rc == DW_OK && entry.field.n) rc = buf_append(fields, entry.field.data, entry.field.n);
-  }
+  if (rc == DW_OK && c.count > kept) rc = check_size((c.count - kept) * (k->key.n + MIN_RECORD_BYTES));
+  if (rc == DW_OK) rc = write_trigger_expect(l->view, c.large ? c.count : 1);
+  if (rc == DW_OK) rc = map_each(&c, append_field, &l->m->fields);
   collection_close(&c);
   return rc == DW_WRONG_TYPE ? DW_OK : rc; /* such a key is older than the link, and has no records */
 }
 
 static int delete_fields(struct local *l, const struct merge_key *k) {
   struct slice field;
-  int rc = list_fields(l, k);
+  int rc = list_fields(l, k, 0);
   for (struct slice rest = buf_slice(&l->m->fields); rc == DW_OK && take_bytes(&rest, &field);)
     rc = update_field(l, *k, field, NULL);
   return rc;
@@ -141,7 +153,7 @@ static int compare_fields(struct local *l, const struct merge_key *k, bool put_a
   struct collection c = {0};
   struct map_entry entry;
   struct slice field;
-  int rc = list_fields(l, k);
+  int rc = list_fields(l, k, put_all ? 0 : UINT64_MAX);
   if (rc == DW_OK) rc = show_change(l);
   if (rc == DW_OK) rc = open_map(l, k, &c);
   for (struct slice rest = buf_slice(&l->m->fields); rc == DW_OK && take_bytes(&rest, &field);)
@@ -186,7 +198,7 @@ static int put_string(struct local *l, const struct merge_key *k, const struct c
   if (refused || (rule.kind != MERGE_COUNTER && rule.kind != MERGE_BOUNDED))
     return refused ? refused : update(l, k, &u);
   int rc = adds && !merge_rows_ready(&l->m->state.settings, k->key) ? merge_key_adopt(l->m, l->view, l->out, k) : DW_OK;
-  if (rc == DW_OK) rc = merge_key_load(l->m, l->view, k);
+  if (rc == DW_OK) rc = load(l, k);
   if (rc) return rc;
   if (adds)
     u.kind = MERGE_ADD, u.delta = l->increment->delta;
@@ -205,7 +217,7 @@ static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete
   int rc = check_home(s, key);
   if (rc) return reason == DELETE_EXPIRED ? DW_OK : rc; /* the home's own delete will arrive */
   if (merge_rule_type(merge_rule_of(s, key))) return delete_fields(l, &k);
-  if ((rc = merge_key_load(l->m, l->view, &k)) || !l->m->stored.len) return rc; /* no other cluster knows the key */
+  if ((rc = load(l, &k)) || !l->m->stored.len) return rc; /* no other cluster knows the key */
   const struct merge_update u = {.kind = reason == DELETE_EXPIRED ? MERGE_EXPIRE : MERGE_DELETE};
   return update_loaded(l, &k, &u);
 }
@@ -277,9 +289,13 @@ static int apply_changes(struct local *l, const struct wal_commit *commit) {
 
 static int add_records(struct write_view *v, const struct triggering_write *w, dw_batch *out) {
   struct merge *m = merge_of(write_view_engine(v));
+  int rc = write_view_on_worker(v) ? merge_begin_on_worker(v, &m) : DW_OK;
+  if (rc) return rc;
+  /* All keys are locked, so none of their records has this LSN. It takes as many bytes as the final one. */
+  if (m->pending_lsn) m->pending_lsn = engine_applied_point(m->engine).lsn + 1;
   struct local l = {.m = m, .view = v, .out = out};
   write_view_read_from_group(v);
-  int rc = apply_changes(&l, &w->own);
+  rc = apply_changes(&l, &w->own);
   if (w->increments_n) l.increment = w->increments, l.increments_end = w->increments + w->increments_n;
   if (rc == DW_OK) rc = apply_changes(&l, &w->decided);
   return rc ? rc : merge_save_mark(m, v, out);
@@ -290,10 +306,13 @@ static bool owns_op(const struct wal_op *op) {
 }
 
 const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY,
+                                          .lock_ns = NS_MERGE_RULES,
                                           .begin = merge_prepare,
                                           .has_key = has_key,
                                           .touches = touches,
                                           .ignores = ignores,
                                           .check_increment = check_key_increment,
                                           .run = add_records,
-                                          .owns_op = owns_op};
+                                          .owns_op = owns_op,
+                                          .adopt = merge_adopt,
+                                          .free_worker_state = merge_free_worker};

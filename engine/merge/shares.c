@@ -109,15 +109,26 @@ int shares_recover(struct merge *m, struct write_view *v, dw_batch *out, bool *w
 
 /* ---- sales and moves ------------------------------------------------------------------------------- */
 
-int shares_prepare_sale(struct merge *m, struct write_view *v, uint64_t amount) {
+static int check_may_sell(struct merge *m, struct write_view *v) {
   const int rc = check_owner(m, v);
   if (rc == DW_STALE)
     return dw_fail(DW_CONFLICT, "nothing was done: this cluster was restored from a backup, copied or promoted by "
                                 "force, so it cannot sell `bounded` "
                                 "stock until it has caught up with all linked clusters; see `dabbawal link list`");
-  if (rc && rc != DW_NOT_FOUND) return rc;
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int shares_adopt_sales(struct merge *m, struct write_view *v) {
+  const int rc = check_may_sell(m, v);
+  return rc ? rc : write_view_require_failover_safety(v);
+}
+
+int shares_prepare_sale(struct merge *m, struct write_view *v, uint64_t amount) {
+  const int rc = check_may_sell(m, v);
+  if (rc) return rc;
+  m->sells = true;
   const int64_t share = stock_share(&m->record, m->state.cluster), total = stock_total(&m->record);
-  if (share > 0 && amount <= (uint64_t)share) return write_view_require_failover_safety(v);
+  if (share > 0 && amount <= (uint64_t)share) return m->pending_lsn ? DW_OK : write_view_require_failover_safety(v);
   if (total > 0 && amount <= (uint64_t)total && share + stock_requested(&m->record, m->state.cluster) < (int64_t)amount)
     merge_tasks_note_shortage(m, (int64_t)amount);
   return DW_OK; /* merge_update refuses the sale */

@@ -8,6 +8,7 @@
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/key_locks.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/merge/tasks.h"
 #include "wal/base/minmax.h"
@@ -26,18 +27,23 @@ static int init(dw_engine *e) {
   return rc ? rc : merge_upkeep_create(m);
 }
 
-static void destroy(dw_engine *e) {
-  struct merge *m = merge_of(e);
-  merge_upkeep_destroy(m);
-  merge_tasks_destroy(m);
+void merge_free_buffers(struct merge *m) {
   merge_state_free(&m->state);
   merge_record_free(&m->record);
   merge_record_free(&m->incoming);
   merge_record_free(&m->joined);
+  merge_record_free(&m->scratch);
   buf_free(&m->record_key);
   buf_free(&m->stored);
   buf_free(&m->encoded);
   buf_free(&m->fields);
+}
+
+static void destroy(dw_engine *e) {
+  struct merge *m = merge_of(e);
+  merge_upkeep_destroy(m);
+  merge_tasks_destroy(m);
+  merge_free_buffers(m);
   pthread_mutex_destroy(&m->blocked_mu);
   pthread_mutex_destroy(&m->clock_mu);
 }
@@ -194,8 +200,9 @@ int merge_prepare(struct write_view *v) {
 
 int merge_begin(struct write_view *v, struct merge **out) {
   struct merge *m = *out = merge_of(write_view_engine(v));
+  if (write_view_on_worker(v)) return merge_begin_on_worker(v, out);
   write_view_read_from_group(v);
-  const int rc = m->trigger->in_use ? DW_OK : merge_prepare(v);
+  const int rc = m->trigger->in_use ? write_trigger_lock(v) : merge_prepare(v);
   m->trigger->internal = true;
   return rc;
 }
@@ -205,7 +212,7 @@ static int save(struct merge *m, dw_batch *out, uint8_t ns, const uint8_t *key, 
   int rc = DW_OK;
   m->trigger->loaded = false;
   m->trigger->in_use = true;
-  merge_tasks_note_state(m);
+  if (!m->pending_lsn) merge_tasks_note_state(m);
   m->encoded.len = 0;
   for (size_t i = 0; rc == DW_OK && i < rows->count; i++) rc = merge_row_encode(&rows->at[i], &m->encoded);
   return rc ? rc : batch_put_in(out, ns, key, 1, m->encoded.data, m->encoded.len);
@@ -271,7 +278,7 @@ int merge_advance_clock(struct merge *m, struct write_view *v, dw_batch *out, ui
 /* The mark of the previous origin moves into the progress before it is overwritten. */
 int merge_save_mark(struct merge *m, struct write_view *v, dw_batch *out) {
   uint8_t mark[MARK_BYTES];
-  if (!m->wrote) return DW_OK;
+  if (!m->wrote || m->pending_lsn) return DW_OK;
   const int rc = merge_origin_compare(m->state.marked, m->origin) ? merge_save_progress(m, out) : DW_OK;
   put_u64(mark, m->origin.id);
   put_u64(mark + 8, write_view_lsn(v));

@@ -117,7 +117,14 @@ static inline bool merge_is_linked(const struct merge_state *s, struct slice key
   return key.n && s->first_bytes[key.data[0]] && merge_rows_match(&s->settings, ROW_LINKED, key);
 }
 
-/* Only the holder of the log role uses this, except for `upkeep`, `tasks`, `blocked` and `linked_clock`. */
+/* Consecutive puts, or consecutive removals, in one hash or set. Zero-initialize it. */
+struct changed_fields {
+  struct collection c;
+  enum collection_operation did; /* 0 if nothing has changed */
+};
+
+/* Only the holder of the log role uses this, except for `upkeep`, `tasks`, `blocked` and `linked_clock`.
+ * A worker has a copy of its own (worker.c). */
 struct merge {
   struct write_trigger *trigger;
   dw_engine *engine;
@@ -125,9 +132,12 @@ struct merge {
   struct merge_origin origin;
   struct hybrid_clock clock;
   bool wrote;          /* the current write has used its dot */
+  bool sells;          /* on a worker: the write takes `bounded` stock */
+  dw_lsn pending_lsn;  /* on a worker: stands for the commit's LSN. It is 0 in the leader */
   size_t record_bytes; /* the size of the records that it has stored */
-  struct merge_record record, incoming, joined;
+  struct merge_record record, incoming, joined, scratch;
   struct buf record_key, stored, encoded, fields;
+  struct changed_fields unsaved; /* on a worker */
   struct merge_upkeep *upkeep;
   struct merge_tasks *tasks;
   pthread_mutex_t blocked_mu; /* guards the next field; no other lock is taken under it */
@@ -152,7 +162,8 @@ uint64_t merge_tasks_step(dw_engine *, uint64_t epoch);
 /* Returns true if the key was linked at the last step of the upkeep. */
 bool merge_upkeep_is_linked(dw_engine *, const void *key, size_t klen);
 
-/* Gets the leader's state for a decide function of this folder. The write is then not treated as a local write. */
+/* Gets the leader's or the worker's state for a decide function of this folder. The write is then not treated as a
+ * local write. It sets the pointer even if it fails. */
 int merge_begin(struct write_view *, struct merge **);
 /* These log the changed rows of the leader's state. */
 int merge_save_settings(struct merge *, struct write_view *, dw_batch *out);
@@ -164,6 +175,15 @@ int merge_note_known(struct merge *, dw_batch *out, uint64_t cluster, uint64_t t
 int merge_advance_clock(struct merge *, struct write_view *, dw_batch *out, uint64_t to_ms);
 /* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
 int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
+
+void merge_free_buffers(struct merge *); /* those that a worker's copy has too */
+
+/* ---- worker.c: writes that are too large for the leader -------------------------------------------- */
+
+int merge_begin_on_worker(struct write_view *, struct merge **);
+/* See `adopt` and `free_worker_state` in write_trigger.h. */
+int merge_adopt(struct write_view *, const void *worker_state, const struct wal_commit *, dw_batch *out);
+void merge_free_worker(void *worker_state);
 
 /* ---- keys.c: one record, for decide functions ------------------------------------------------------ */
 
@@ -186,6 +206,10 @@ int merge_key_apply_rule(struct merge *, struct write_view *, dw_batch *out, con
 /* Makes the user's key or field show the value. */
 int merge_key_show(struct write_view *, dw_batch *out, const struct merge_key *, struct merge_rule,
                    const struct merge_visible *);
+/* The same for one of many fields, which are then logged together. The key must stay valid until they are saved. */
+int merge_change_field(struct changed_fields *, const struct keyspace *, const struct merge_key *, struct merge_rule,
+                       const struct merge_visible *);
+int merge_save_fields(struct changed_fields *); /* also closes the collection */
 /* Applies a local write to the loaded record, and logs the record. */
 int merge_key_update(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *,
                      const struct merge_update *);

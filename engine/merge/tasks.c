@@ -29,7 +29,6 @@ struct merge_tasks {
   atomic_bool recovering; /* the progress has changed since it last checked */
 
   /* Only the log leader uses these. */
-  struct merge_record scratch;
   uint64_t state_hash;
 
   atomic_bool writing; /* if set, the write in progress owns the fields below; otherwise the job does */
@@ -68,7 +67,6 @@ void merge_tasks_destroy(struct merge *m) {
   buf_free(&t->queue);
   buf_free(&t->batch);
   buf_free(&t->scan_from);
-  merge_record_free(&t->scratch);
   free_resolutions(t->found);
   free_resolutions(t->ready);
   free(t);
@@ -106,7 +104,7 @@ void merge_tasks_note_record(struct merge *m, const struct merge_record *r) {
   struct merge_key k;
   if ((r->entries_n < 2 && !r->sums_n) || !merge_key_parse(buf_slice(&m->record_key), &k)) return;
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
-  if (rule.kind == MERGE_BOUNDED ? shares_should_move(m, k.key, r, &m->tasks->scratch)
+  if (rule.kind == MERGE_BOUNDED ? shares_should_move(m, k.key, r, &m->scratch)
                                  : resolver_is_needed(&m->state, rule, r))
     enqueue(m, 0);
 }

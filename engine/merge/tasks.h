@@ -27,6 +27,7 @@ void merge_tasks_note_state(struct merge *);
 int shares_note_owner(struct merge *, struct write_view *, dw_batch *out);
 /* Call it before taking `amount` from the loaded record. Makes the write safe from failovers, or refuses it. */
 int shares_prepare_sale(struct merge *, struct write_view *, uint64_t amount);
+int shares_adopt_sales(struct merge *, struct write_view *); /* does what a worker has left out of that */
 /* Returns true if this cluster should give away some of the stock. Overwrites `scratch`. */
 bool shares_should_move(const struct merge *, struct slice key, const struct merge_record *,
                         struct merge_record *scratch);

@@ -6,13 +6,15 @@
 #include <stdlib.h>
 
 #include "engine/admission/admission_run.h"
+#include "engine/conditional/long_write.h"
 #include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
 #include "engine/erasure/links.h"
 #include "replication/links/link_records.h"
 
 #define WRITES_IN_FLIGHT 4u
-#define BATCH_BYTES (128u << 10) /* all local writers wait while a batch is merged, so it is small */
+#define BATCH_BYTES (128u << 10)                   /* all local writers wait while a batch is merged, so it is small */
+#define LONG_BATCH_BYTES (2 * (size_t)BATCH_BYTES) /* a large commit makes such a batch, and a worker merges it */
 /* A small batch can make a large write, because a conflict logs the local value again. A write that has reached the
  * first size ends after the source's current commit. At the second size it ends at once, to stay within
  * DW_MAX_BATCH_BYTES. */
@@ -25,6 +27,9 @@ struct write {
   struct link_place place;         /* after the write */
   struct prefetch_set *prefetched; /* this cluster's records of the batch's keys; may be NULL */
   struct erasure_suspects suspects;
+  struct link_place stored; /* before the write */
+  struct buf erasures;      /* of dw_bytes: the records that a worker has passed */
+  bool partly;
   bool done; /* guarded by mu */
   int rc;
   struct dw_message why;
@@ -121,39 +126,79 @@ bool link_writer_is_idle(const struct link_writer *w) {
   return !w->count;
 }
 
-/* Sets *partly if the write has no room for the whole batch. */
-static int merge_batch(const struct link_writer *w, const struct write *write, struct link_age age,
-                       struct write_view *v, dw_batch *out, bool *partly) {
-  const struct link_batch *b = &write->batch;
-  struct erasure_arrival arrival = {.link = w->erasures,
-                                    .suspects = &write->suspects,
-                                    .prefixes = link_merge_prefixes(&w->prefixes),
-                                    .age = age,
-                                    .source = get_u64(write->place.origin.cluster),
-                                    .source_lsn = w->source_lsn,
-                                    .source_lost_commits = w->source_lost_commits,
-                                    .in_snapshot = !b->has_position || b->ends_snapshot,
-                                    .view = v,
-                                    .out = out};
+static struct erasure_arrival arrival_of(const struct write *write, struct write_view *v, dw_batch *out) {
+  const struct link_writer *w = write->writer;
+  return (struct erasure_arrival){.link = w->erasures,
+                                  .suspects = &write->suspects,
+                                  .prefixes = link_merge_prefixes(&w->prefixes),
+                                  .age = write->stored.age,
+                                  .source = get_u64(write->place.origin.cluster),
+                                  .source_lsn = w->source_lsn,
+                                  .source_lost_commits = w->source_lost_commits,
+                                  .in_snapshot = !write->batch.has_position || write->batch.ends_snapshot,
+                                  .view = v,
+                                  .out = out};
+}
+
+/* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
+static int merge_earlier_progress(const struct write *write, struct write_view *v, dw_batch *out) {
+  const struct link_writer *w = write->writer;
+  const struct link_place *stored = &write->stored;
+  if (!stored->has_position) return w->snapshot_progress ? merge_incoming_names(v, out, w->snapshot_progress) : DW_OK;
+  if (memcmp(&stored->origin, &write->place.origin, sizeof stored->origin) == 0) return DW_OK;
+  return merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored->origin, stored->position.lsn);
+}
+
+/* Sets `partly` if the write has no room for the whole batch. A worker leaves the erasures to the leader. */
+static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
+  struct write *write = arg;
+  const struct link_writer *w = write->writer;
+  struct erasure_arrival arrival = arrival_of(write, v, out);
   struct link_entry entry;
   struct slice key;
-  int rc = erasure_arrival_begin(&arrival);
-  for (dw_bytes rest = link_bytes_of(&b->entries); rc == DW_OK && !*partly && link_entry_next(&rest, &entry);) {
+  write->partly = false;
+  write->erasures.len = 0;
+  int rc = merge_earlier_progress(write, v, out);
+  for (dw_bytes rest = link_bytes_of(&write->batch.entries);
+       rc == DW_OK && !write->partly && link_entry_next(&rest, &entry);) {
     if (link_entry_is(&entry, LINK_COMMIT_END_KEY))
-      *partly = rest.size && out->body.len >= WRITE_BYTES;
+      write->partly = rest.size && out->body.len >= WRITE_BYTES;
     else if (out->body.len >= WRITE_MAX_BYTES)
-      *partly = true;
+      write->partly = true;
     else if (link_entry_is(&entry, LINK_ERASURE_KEY))
-      rc = erasure_arrival_import(&arrival, entry.record);
+      rc = write_view_on_worker(v) ? buf_append(&write->erasures, &entry.record, sizeof entry.record)
+                                   : erasure_arrival_import(&arrival, entry.record);
     else if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
     else
       rc = erasure_arrival_merge(&arrival, entry.key, entry.record, w->snapshot_progress);
   }
-  if (rc == DW_OK) rc = merge_incoming_end(v, out);
-  if (rc || *partly || !b->progress.len) return rc;
+  return rc ? rc : merge_incoming_end(v, out);
+}
+
+/* A record that an erasure may cover can change that erasure, which only the leader can do. */
+static bool is_long(const struct write *write) {
+  return write->batch.entries.len >= LONG_BATCH_BYTES && !write->suspects.list.len;
+}
+
+static bool moves_to_worker(const struct write *write, struct write_view *v) {
+  if (!is_long(write)) return false;
+  if (write_view_begin_short(v)) (void)write_view_expect_long(v);
+  return write_view_end_short(v);
+}
+
+static int merge_batch(struct write *write, struct write_view *v, dw_batch *out) {
+  const struct link_batch *b = &write->batch;
+  const struct erasure_arrival arrival = arrival_of(write, v, out);
+  const bool moves = moves_to_worker(write, v);
+  int rc = moves ? write_view_run_long(v, out, merge_entries, write) : DW_OK;
+  if (rc == DW_OK) rc = erasure_arrival_begin(&arrival);
+  if (rc == DW_OK && !moves) rc = merge_entries(write, v, out);
+  for (size_t i = 0; rc == DW_OK && i < write->erasures.len / sizeof(dw_bytes); i++)
+    rc = erasure_arrival_import(&arrival, ((const dw_bytes *)(void *)write->erasures.data)[i]);
+  if (rc || write->partly || !b->progress.len) return rc;
   if (b->ends_snapshot && (rc = merge_note_skipped(v, out, link_bytes_of(&b->progress)))) return rc;
-  return merge_incoming_progress(v, out, link_merge_prefixes(&w->prefixes), link_bytes_of(&b->progress));
+  return merge_incoming_progress(v, out, arrival.prefixes, link_bytes_of(&b->progress));
 }
 
 /* The source leaves out what this node had when it connected. In another epoch, some of that may be lost. */
@@ -168,18 +213,14 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
   w->accepted = write->place.sequence;
   if ((rc = merge_check_source(v, write->place.origin))) return rc;
-  /* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
-  if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
-    rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);
-  if (rc == DW_OK && !stored.has_position && w->snapshot_progress)
-    rc = merge_incoming_names(v, out, w->snapshot_progress);
-  bool partly = false;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);
-  if (rc == DW_OK) rc = merge_batch(w, write, age, v, out, &partly);
+  write->stored = stored;
+  rc = merge_batch(write, v, out);
   write_view_end_group_if_slow(v);
-  if (rc == DW_OK && partly) { /* the next connection gets the batch again, and its merged part then adds nothing */
+  if (rc == DW_OK &&
+      write->partly) { /* the next connection gets the batch again, and its merged part then adds nothing */
     write->batch.has_position = false;
     stored.generation = write_view_lsn(v);
     return link_place_put(out, w->name, &stored);
@@ -196,6 +237,7 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   (void)lsn;
   prefetch_set_free(write->prefetched);
   buf_free(&write->suspects.list);
+  buf_free(&write->erasures);
   pthread_mutex_lock(&w->mu);
   write->done = true;
   write->rc = rc;
@@ -243,8 +285,8 @@ int link_writer_submit(struct link_writer *w) {
   if (w->count == WRITES_IN_FLIGHT || (priority && !engine_admits_bulk(w->e))) return DW_WOULD_BLOCK;
   struct write *write = &w->writes[(w->oldest + w->count) % WRITES_IN_FLIGHT];
   *write = (struct write){.writer = w, .batch = w->next, .place = w->place};
-  write->prefetched = prefetch_records(w);
   int rc = find_suspects(w, &write->suspects);
+  if (!is_long(write)) write->prefetched = prefetch_records(w);
   write->place.sequence++;
   write->place.has_position = w->next.has_position;
   write->place.position = w->next.position;

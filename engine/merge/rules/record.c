@@ -237,3 +237,14 @@ int merge_record_cover(struct merge_record *r, struct merge_origin origin, dw_ls
   if (e->lsn <= lsn) *e = (struct merge_entry){.origin = origin, .lsn = lsn};
   return DW_OK;
 }
+
+void merge_record_replace_lsn(struct merge_record *r, struct merge_origin origin, dw_lsn from, dw_lsn to) {
+  for (uint32_t i = 0; i < r->entries_n; i++)
+    if (r->entries[i].lsn == from && !merge_origin_compare(r->entries[i].origin, origin)) r->entries[i].lsn = to;
+  for (uint32_t i = 0; i < r->sums_n; i++) {
+    struct merge_sum *s = &r->sums[i];
+    if (merge_origin_compare(s->origin, origin)) continue;
+    if (s->first_lsn == from) s->first_lsn = to;
+    if (s->lsn == from) s->lsn = to;
+  }
+}

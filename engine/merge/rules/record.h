@@ -108,6 +108,9 @@ bool merge_record_cancel_dropped(struct merge_record *, const struct merge_recor
  * the write would seem concurrent with the old tombstone in a cluster that still has it. */
 int merge_record_cover(struct merge_record *, struct merge_origin, dw_lsn lsn);
 
+/* For a write that was computed before its LSN was known. */
+void merge_record_replace_lsn(struct merge_record *, struct merge_origin, dw_lsn from, dw_lsn to);
+
 /* For this folder: these return the entry or the sum, and add an empty one if necessary. NULL means DW_NO_MEMORY. */
 struct merge_entry *merge_record_entry(struct merge_record *, struct merge_origin);
 struct merge_sum *merge_record_sum(struct merge_record *, struct merge_origin, uint64_t account);

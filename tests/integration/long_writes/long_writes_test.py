@@ -2,6 +2,7 @@
 # test: asan tsan coverage lua
 
 import concurrent.futures
+import contextlib
 import json
 import pathlib
 import random
@@ -12,7 +13,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 from markers import Markers, await_complete, erase, pull, start_named
 from nodes import Refused, Router, dabbawal, peers
 from processes import await_
-from replays import diverge
+from replays import diverge, replay_without_tokens
 from scenes import play, says
 
 SPIN = "for i = 1, 2000000 do end "  # enough to leave the log leader
@@ -192,6 +193,20 @@ def a_blocking_command_moves_to_a_worker_and_keeps_its_turn(node):
     assert info(node, "dw_long_writes") > before + 1
 
 
+def a_woken_long_command_waits_for_a_free_worker(node):
+    node.start().call("RPUSH", "source", *range(200000))
+    with contextlib.ExitStack() as stack:
+        first, second = (stack.enter_context(node.connect()) for _ in range(2))
+        for number, (client, count) in enumerate(((first, 199999), (second, 1)), 1):
+            client.send(f"BLMPOP 0 1 jobs LEFT COUNT {count}")
+            await_("the client to wait", lambda: node.redis.info("clients")["blocked_clients"] == number)  # noqa: B023
+        scripts = [stack.enter_context(lock(node, f"redis.call('INCR', {i})")) for i in range(4)]
+        node.call("RENAME", "source", "jobs")
+        assert node.call("RPUSH", "jobs", "last") == 200001
+        kill(node, scripts[0])
+        assert len(first.reply()[1]) == 199999 and second.reply() == ["jobs", ["199999"]]
+
+
 def a_woken_command_whose_key_expires_on_the_worker_takes_another_key(node):
     node.start().call("RPUSH", "large", *range(50000))
     with node.connect() as client:
@@ -355,7 +370,7 @@ def a_result_in_a_diverged_file_can_be_replayed_and_erased(old, new):
         node.call("COPY", "customer:source", "customer:copy")
 
     file = diverge(old, new, write)
-    dabbawal("diverged", "replay", file, "--to", new.resp)
+    replay_without_tokens(file, new)
     assert new.redis.hgetall("customer:copy") == new.redis.hgetall("customer:source") != {}
     erase(new, "--prefix", "customer:")
     await_complete(new)
@@ -374,7 +389,7 @@ def an_erasure_removes_only_an_abandoned_result_from_a_diverged_file(old, new):
     erase(new, "customer")
     await_complete(new)
     assert not markers.find(file.parent)
-    dabbawal("diverged", "replay", file, "--to", new.resp)
+    replay_without_tokens(file, new)
     assert has_all_fields(new, "finished")
 
 
@@ -389,7 +404,8 @@ def pipelined_pops_share_a_commit(node):
     assert node.call("DBSIZE") == 0 == info(node, "total_error_replies")
 
 
-play(an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_its_database, a_read_only_script_in_a_pipeline_holds_up_nobody,
+play(a_woken_long_command_waits_for_a_free_worker,
+     an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_its_database, a_read_only_script_in_a_pipeline_holds_up_nobody,
      long_and_short_transfers_keep_the_total, a_watched_key_that_changes_meanwhile_aborts_the_transaction,
      long_writes_and_prepared_transactions_wait_for_each_other, a_long_script_increments_a_linked_counter,
      a_switchover_ends_a_script_without_effect, large_results_are_whole_on_followers_and_in_the_feed,

@@ -509,6 +509,7 @@ static int run_long(struct job *j, struct key_command *e) {
   }
   buf_free(e->reply);
   e->bytes_needed = 0;
+  if (write_view_must_keep_waiting(e->log)) return key_block_again(e);
   const int rc = write_view_run_long(e->log, e->out, run_on_worker, j);
   if (rc) return rc;
   e->bytes_needed = j->long_job->bytes_needed;

@@ -1,0 +1,104 @@
+"""Tests large writes to linked keys.   usage: linked_writes_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan tsan coverage
+
+import concurrent.futures
+import random
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+from markers import await_complete, deliver, erase, pull, start_named
+from nodes import dabbawal
+from scenes import play, says
+
+MANY = [f"{i:05}".ljust(60, ".") for i in range(3000)]  # too many for the leader, in the source and in the puller
+
+
+def link(here, there):
+    start_named(*(node.start("--ack-timeout", "60s") for node in (here, there)))
+    for node in (here, there):
+        for rule in ("set", "hash", "counter", "bounded"):
+            dabbawal("merge", "set", node.resp, rule, rule)
+    pull(here, there)
+    pull(there, here)
+
+
+def set_links(verb, here, there):
+    dabbawal("link", verb, here.resp, there.name)
+    dabbawal("link", verb, there.resp, here.name)
+
+
+def long_writes(node):
+    return node.redis.info("stats")["dw_long_writes"]
+
+
+def pairs(value, prefix=""):
+    return [word for name in MANY for word in (prefix + name, value)]
+
+
+def each_kind_of_large_write_moves_to_a_worker_in_both_clusters(here, there):
+    def moves(*command):
+        before = long_writes(here), long_writes(there)
+        here.call(*command)
+        deliver(here, there)
+        assert long_writes(here) > before[0] and long_writes(there) > before[1], command[0]
+
+    link(here, there)
+    moves("SADD", "set", *MANY)
+    moves("RENAME", "set", "set 2")
+    assert sorted(there.call("SMEMBERS", "set 2")) == MANY and not there.call("EXISTS", "set")
+    moves("DEL", "set 2")
+    moves("MSET", *pairs("first"))
+    here.call("SET", MANY[0], "second")  # wins only if the large write's record has its real LSN
+    deliver(here, there)
+    assert there.call("MGET", *MANY) == ["second"] + ["first"] * 2999 and not there.call("EXISTS", "set 2")
+    says(here.ask("MSET", *pairs("refused"), "counter", "text"), "must be an integer")
+    moves("FLUSHDB")
+    assert there.call("DBSIZE") == 1
+    moves("HSET", "hash", *pairs("erased"))
+    erase(here, "hash")
+    await_complete(here)
+    assert not there.call("EXISTS", "hash")
+
+
+def large_writes_conflict_and_add_up_as_small_ones_do(here, there):
+    link(here, there)
+    set_links("pause", here, there)
+    here.call("INCRBY", "bounded", 1000)
+    here.pipeline("MULTI", ("HSET", "hash", *pairs("here")), "INCRBY counter 2", "DECR bounded", "EXEC")
+    there.pipeline("MULTI", ("HSET", "hash", *pairs("there")), "INCRBY counter 3", "EXEC")
+    here.restart()  # the link's first write then also changes the progress
+    set_links("resume", here, there)
+    deliver(here, there)
+    deliver(there, here)
+    for node in (here, there):
+        assert node.pipeline("HVALS hash", "MGET counter bounded") == [["there"] * 3000, ["5", "999"]]
+        assert node.status()["multi_primary"]["conflicts"] == 3000
+
+
+def large_and_small_writes_of_two_clusters_converge(here, there):
+    def write(node, seed):
+        rng, added = random.Random(seed), 0
+        for _ in range(3):
+            key = f"set {rng.randrange(2)}"
+            large = rng.choice([("SADD", key, *MANY), ("SADD", key, *MANY), ("SPOP", key, 2500), ("DEL", key)])
+            node.pipeline("MULTI", large, "INCR counter", "EXEC", ("MSET", *pairs(seed)))
+            added += 1
+            for name in rng.sample(MANY, 10):
+                node.pipeline((rng.choice(("SADD", "SREM")), key, name), ("SET", name, "small"), "INCR counter")
+                added += 1
+        return added
+
+    def data(node):
+        return [sorted(node.call("SMEMBERS", f"set {i}")) for i in range(2)], node.call("MGET", "counter", *MANY)
+
+    link(here, there)
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        total = sum(pool.map(write, (here, there) * 2, range(4)))
+    deliver(here, there)
+    deliver(there, here)
+    assert data(here) == data(there) and here.call("GET", "counter") == str(total)
+
+
+play(each_kind_of_large_write_moves_to_a_worker_in_both_clusters, large_writes_conflict_and_add_up_as_small_ones_do,
+     large_and_small_writes_of_two_clusters_converge)
