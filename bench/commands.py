@@ -123,8 +123,8 @@ class Server:
                 self.client.call("COPY", word.removeprefix("copy:"), words[place], "REPLACE")
         return words
 
-    def measure(self, template: str, n: int, is_constant: bool) -> Result:
-        commands = [self.prepare(template, n // 2 + run) for run in range(1 if "copy:" in template else RUNS[is_constant])]
+    def measure(self, template: str, n: int, runs: int) -> Result:
+        commands = [self.prepare(template, n // 2 + run) for run in range(runs)]
         self.await_quiet()
         self.longest_wait.value, cpu, began = 0, self.cpu_s(), time.monotonic()
         for words in commands:
@@ -139,7 +139,7 @@ class Server:
         self.fill(n, {word.removeprefix("copy:") for template in cases for word in template.split()})
         for template, is_constant in cases.items():
             with contextlib.suppress(Refused):
-                results[template] = self.measure(template, n, is_constant)
+                results[template] = self.measure(template, n, 1 if "copy:" in template else RUNS[is_constant])
         return results
 
 

@@ -21,6 +21,7 @@ int lock_set_add(struct lock_set *s, const struct key_lock *l) {
   struct hash_link *link = hash_index_new_entry(&s->hashes, sizeof *link);
   if (!link) return dw_fail_nomem(sizeof *link);
   hash_index_add(&s->hashes, link, key_lock_hash(l));
+  if (!ns_is_database(l->ns)) return DW_OK; /* a module's lock is in no range or prefix */
   return key_lock_encode(&(struct key_lock){.ns = l->ns, .key = l->key}, &s->locks);
 }
 

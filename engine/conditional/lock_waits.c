@@ -21,12 +21,14 @@ static struct usage with(struct usage u, const struct write_request *r) {
 }
 
 /* A Redis server admits no more writes once its clients have half of the queue's bytes in flight. A long write ends by
- * itself, so as many may wait for it as could wait in the queue. */
+ * itself, so as many may wait for it as could wait in the queue. Long triggers run one at a time, so their threads wait
+ * as they would for the leader. */
 static bool is_too_much(const dw_engine *e, struct usage u, const struct write_request *r) {
   const enum long_wait kind = long_wait_of(&r->lock_holder);
   if (kind == LONG_WAIT_FOR_OWN_WORKER && !r->behind_lock) return false;
   if (kind)
-    return u.count > e->memory.queue_count || u.bytes >= e->memory.queue || (!r->fn && u.workers > MAX_BLOCKED_THREADS);
+    return u.count > e->memory.queue_count || u.bytes >= e->memory.queue ||
+           (!r->fn && !r->has_long_trigger && u.workers > MAX_BLOCKED_THREADS);
   return u.count > e->memory.queue_count / 16 || u.bytes >= e->memory.queue / (u.count == 1 ? 2 : 4) ||
          u.workers > MAX_BLOCKED_THREADS;
 }

@@ -131,7 +131,8 @@ bool long_writes_hold_back(struct write_view *v) {
 
 bool long_writes_search(struct write_view *v, key_lock_match_fn matches, const void *arg, dw_token *holder) {
   EACH_WRITE(w, long_writes_of(v->e)) {
-    if (!w->released && lock_set_search(&w->locks, matches, arg)) return name_holder(w, holder);
+    if (w != v->request->long_write && !w->released && lock_set_search(&w->locks, matches, arg))
+      return name_holder(w, holder);
   }
   return false;
 }

@@ -95,11 +95,14 @@ static int run(struct write_view *v, const struct triggering_write *w, struct bu
 
 /* ---- on a worker ----------------------------------------------------------------------------------- */
 
+static struct key_lock module_lock(const struct write_view *v) {
+  return (struct key_lock){.ns = engine_write_trigger(v->e)->ops->lock_ns, .key = {(const uint8_t *)"", 1}};
+}
+
 int write_trigger_lock(struct write_view *v) {
-  const uint8_t name[] = {engine_write_trigger(v->e)->ops->lock_ns, 0};
-  const struct key_lock lock = {.ns = name[0], .key = {name + 1, 1}};
+  const struct key_lock lock = module_lock(v);
   if (!v->worker) return write_view_await_long_write(v, &lock);
-  const int rc = long_write_lock(v, &lock, name);
+  const int rc = long_write_lock(v, &lock, (const uint8_t[]){lock.ns, 0});
   return rc ? rc : long_write_await_log(v);
 }
 
@@ -163,7 +166,9 @@ static bool has_same_changes(const struct write_view *v, const struct long_write
 
 /* A decide function that can move does so too, because it may choose other changes in each run. */
 static int move_to_worker(struct write_view *v, struct write_request *r, int rc) {
+  const struct key_lock lock = module_lock(v);
   r->has_long_trigger = true;
+  if (!r->wanted_hash) r->wanted_hash = key_lock_hash(&lock);
   if (!v->is_movable) return write_view_run_long(v, v->out, NULL, NULL);
   if (r->long_write) long_write_discard(v->e, r);
   r->is_long = v->next_group = true;

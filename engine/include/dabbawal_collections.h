@@ -80,8 +80,8 @@ DW_API int dw_fields_find(dw_fields *, const void *name, size_t name_len, dw_byt
 /* Each of these changes `n` elements in one atomic commit, keeps the key's expiry time, and blocks like dw_write.
  *
  * The token, the count and the LSN may be NULL. The token works as with dw_batch_token, and a retry returns the
- * original count. The count is the number of elements that were new, or that were removed. It is set after DW_OK and
- * for a write in doubt. The LSN is 0 if there was nothing to write.
+ * original count, or 0 once an erasure has removed it. The count is the number of elements that were new, or that were
+ * removed. It is set after DW_OK and for a write in doubt. The LSN is 0 if there was nothing to write.
  *
  * The first element that is added upgrades the cluster to data format 3, which older releases cannot read.
  * Errors: those of dw_write, DW_WRONG_TYPE, and DW_UNSUPPORTED while a node does not support collections. */

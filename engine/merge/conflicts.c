@@ -87,7 +87,8 @@ static int ignore_value(void *arg, const struct value_head *head, const char *va
 int merge_delete_conflict(struct write_view *v, dw_batch *out, uint64_t id) {
   uint8_t key[ID_KEY_BYTES];
   struct conflict_totals t;
-  int rc = merge_conflict_totals(&(struct keyspace){.log = v}, &t);
+  int rc = write_trigger_lock(v);
+  if (rc == DW_OK) rc = merge_conflict_totals(&(struct keyspace){.log = v}, &t);
   if (rc == DW_OK) rc = write_view_get(v, NS_CONFLICTS, id_key(id, key).data, sizeof key, subtract_size, &t);
   if (rc == DW_OK) rc = batch_delete_in(out, NS_CONFLICTS, key, sizeof key);
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;

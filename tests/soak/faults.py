@@ -13,7 +13,7 @@ from clients import pause, resume
 from nodes import Refused, attempt, faked_clock
 from schedule import step
 from violations import WRITES, need, verify
-from world import PRIMARY
+from world import LINKED, PRIMARY
 
 
 def victim(region, rng):
@@ -57,6 +57,26 @@ def crash_in_large_removal(world, region, rng):
     left, = region.write(("ZRANGE", key, 0, -1))
     verify(WRITES, len(left) in counts and left == members[:len(left)], f"a removal has left {len(left)} members, not one of {counts}")
     region.write(("DEL", key))
+
+
+@step
+def crash_in_large_linked_write(world, region, rng):
+    """The primary of either region dies while a worker computes merge records, or just afterwards."""
+    key, count = f"{LINKED}set:large:{rng.getrandbits(32)}", 10_000
+    primary, dying = (world.until("a primary", r.primary) for r in (region, rng.choice(world.regions)))
+    counts = {0, count}
+    with primary.connect() as client:
+        client.send(("SADD", key, *range(count)))
+        time.sleep(rng.uniform(0, 0.3))
+        world.kill(dying)
+        with contextlib.suppress(OSError, Refused):
+            counts = {client.reply()}
+    world.start(dying)
+    for place, allowed in ((region, counts), (region.other, {0, count})):
+        place.mark()
+        found, = place.write(("SCARD", key))
+        verify(WRITES, found in allowed, f"a linked set has {found} members in {place.name}, not one of {allowed}")
+    region.write(("SREM", key, *range(10, count)))  # the regions must agree on the rest
 
 
 @step

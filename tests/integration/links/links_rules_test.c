@@ -6,6 +6,7 @@
 #include "dabbawal_links.h"
 #include "dabbawal_merge.h"
 #include "engine/admission/admission_run.h"
+#include "engine/conditional/long_write.h"
 #include "engine/core/internal.h"
 #include "replication/archive/backup/restore.h"
 #include "replication/server/resp/server.h"
@@ -316,6 +317,26 @@ START_TEST(under_overload_a_link_waits_and_loses_nothing) {
 }
 END_TEST
 
+START_TEST(a_large_batch_with_a_sale_and_a_token_gets_its_records_on_a_worker) {
+  dw_batch *batch = dw_batch_create();
+  dw_token token;
+  char key[16];
+  begin(2);
+  OK(dw_add(A->e, NULL, STOCK, strlen(STOCK), 100, NULL, NULL, NULL));
+  for (unsigned i = 0; i < 3000; i++) OK(dw_batch_put(batch, key, (size_t)sprintf(key, "order:%u", i), "paid", 4));
+  OK(dw_batch_add(batch, STOCK, strlen(STOCK), -1, NULL));
+  OK(dw_token_make(&token));
+  OK(dw_batch_token(batch, &token));
+  for (int attempt = 0; attempt < 2; attempt++) OK(dw_write(A->e, NULL, batch, NULL));
+  dw_batch_destroy(batch);
+  ck_assert_uint_ge(long_write_stats_get(A->e).started, 1);
+  await_everywhere(key, "paid");
+  await_everywhere(STOCK, "99");
+  put(B, key, "shipped");
+  await_everywhere(key, "shipped");
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("links_rules");
   TCase *t = tcase_create("links_rules");
@@ -328,6 +349,7 @@ int main(void) {
   tcase_add_test(t, only_the_designated_cluster_runs_the_resolver_and_only_once);
   tcase_add_test(t, a_lua_resolver_merges_and_a_broken_one_loses_nothing);
   tcase_add_test(t, under_overload_a_link_waits_and_loses_nothing);
+  tcase_add_test(t, a_large_batch_with_a_sale_and_a_token_gets_its_records_on_a_worker);
   suite_add_tcase(s, t);
   return check_main(s);
 }

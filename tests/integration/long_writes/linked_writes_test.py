@@ -2,6 +2,7 @@
 # test: asan tsan coverage
 
 import concurrent.futures
+import contextlib
 import random
 import sys
 
@@ -9,6 +10,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 from markers import await_complete, deliver, erase, pull, start_named
 from nodes import dabbawal
+from processes import await_
 from scenes import play, says
 
 MANY = [f"{i:05}".ljust(60, ".") for i in range(3000)]  # too many for the leader, in the source and in the puller
@@ -56,7 +58,7 @@ def each_kind_of_large_write_moves_to_a_worker_in_both_clusters(here, there):
     moves("FLUSHDB")
     assert there.call("DBSIZE") == 1
     moves("HSET", "hash", *pairs("erased"))
-    erase(here, "hash")
+    erase(here, "--prefix", "hash")
     await_complete(here)
     assert not there.call("EXISTS", "hash")
 
@@ -74,6 +76,31 @@ def large_writes_conflict_and_add_up_as_small_ones_do(here, there):
     for node in (here, there):
         assert node.pipeline("HVALS hash", "MGET counter bounded") == [["there"] * 3000, ["5", "999"]]
         assert node.status()["multi_primary"]["conflicts"] == 3000
+
+
+def a_flush_waits_for_the_worker_of_a_link(here, there):
+    link(here, there)
+    here.call("SADD", "set", "flushed")
+    deliver(here, there)
+    with there.connect() as probe:
+        probe.call("DW.MODE", "ASYNC", "TIMEOUT", 1)
+        here.call("SADD", "set", *range(20000))
+        await_("the worker", lambda: "long command" in str(probe.ask("SADD", "set", "flushed")) or probe.call("SCARD", "set") > 1)
+    there.call("FLUSHDB")
+    deliver(here, there)
+    assert not there.call("SISMEMBER", "set", "flushed")
+
+
+def many_large_transactions_take_turns(here, there):
+    start_named(here.start("--ack-timeout", "120s"), there)
+    pull(here, there)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(here.connect()) for _ in range(14)]
+        for number, client in enumerate(clients):
+            client.pipeline("MULTI", ("MSET", *pairs("." * 400, str(number))))
+        for client in clients:
+            client.send("EXEC")
+        assert [client.reply() for client in clients] == [["OK"]] * len(clients)
 
 
 def large_and_small_writes_of_two_clusters_converge(here, there):
@@ -101,4 +128,4 @@ def large_and_small_writes_of_two_clusters_converge(here, there):
 
 
 play(each_kind_of_large_write_moves_to_a_worker_in_both_clusters, large_writes_conflict_and_add_up_as_small_ones_do,
-     large_and_small_writes_of_two_clusters_converge)
+     large_and_small_writes_of_two_clusters_converge, a_flush_waits_for_the_worker_of_a_link, many_large_transactions_take_turns)
