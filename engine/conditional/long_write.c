@@ -14,7 +14,7 @@
 #define FIRST_WORKER_NUMBER (1ull << 32) /* no commit has that many operations */
 
 #define EACH_WRITE(w, l)                                                                                               \
-  for (const struct long_slot *slot_ = (l)->slots; slot_ < (l)->slots + LONG_WRITES_MAX; slot_++)                      \
+  for (const struct long_slot *slot_ = (l)->slots; slot_ < (l)->slots + LONG_WRITE_SLOTS; slot_++)                     \
     for (struct long_write * (w) = slot_->write; (w); (w) = NULL)
 
 static struct long_writes *long_writes_of(const dw_engine *e) {
@@ -85,7 +85,7 @@ enum long_wait long_wait_of(const dw_token *holder) {
 bool long_wait_goes_on(const dw_engine *e, const dw_token *holder) {
   const struct long_writes *l = long_writes_of(e);
   const enum long_wait kind = long_wait_of(holder);
-  if (kind == LONG_WAIT_FOR_SLOT) return l->running == LONG_WRITES_MAX;
+  if (kind == LONG_WAIT_FOR_SLOT) return l->running >= LONG_WRITES_MAX;
   EACH_WRITE(w, l) {
     if (w->age == get_u64(holder->bytes + 8) && !(kind == LONG_WAIT_FOR_LOCK ? w->released : w->finished)) return true;
   }
@@ -232,7 +232,7 @@ static void run_slot(void *arg) {
 void long_writes_init(dw_engine *e) {
   struct long_writes *l = long_writes_of(e);
   pthread_mutex_init(&l->mu, NULL);
-  for (struct long_slot *s = l->slots; s < l->slots + LONG_WRITES_MAX; s++)
+  for (struct long_slot *s = l->slots; s < l->slots + LONG_WRITE_SLOTS; s++)
     *s = (struct long_slot){.job = {.run = run_slot, .arg = s}, .e = e};
 }
 
@@ -249,7 +249,7 @@ void long_writes_stop(dw_engine *e) {
   pipeline_moved(e);
   while (l->running) pipeline_wait_moved(e, UINT64_MAX);
   engine_unlock(e);
-  for (size_t i = 0; i < LONG_WRITES_MAX; i++) thread_pool_cancel(&l->slots[i].job);
+  for (size_t i = 0; i < LONG_WRITE_SLOTS; i++) thread_pool_cancel(&l->slots[i].job);
 }
 
 /* ---- starting and adopting ------------------------------------------------------------------------- */
@@ -295,7 +295,8 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
         (w->reserved_hash == r->wanted_hash || lock_set_has_hash(&w->locks, r->wanted_hash)))
       return wait_for(v, LONG_WAIT_FOR_LOCK, w->age);
   }
-  if (l->running == LONG_WRITES_MAX) return wait_for(v, LONG_WAIT_FOR_SLOT, 0);
+  if (l->running >= (x->trigger.in_use && x->trigger.internal ? LONG_WRITE_SLOTS : LONG_WRITES_MAX))
+    return wait_for(v, LONG_WAIT_FOR_SLOT, 0);
   struct long_slot *slot = l->slots;
   while (slot->write) slot++;
   if (!(slot->write = malloc(sizeof *slot->write))) return dw_fail_nomem(sizeof *slot->write);

@@ -7,6 +7,9 @@
 #include "engine/conditional/long_write.h"
 #include "wal/base/thread_pool.h"
 
+/* The additional one is for the own writes of a trigger's module, which clients' scripts must not hold up. */
+#define LONG_WRITE_SLOTS (LONG_WRITES_MAX + 1)
+
 struct conditional_group;
 
 struct long_writes {
@@ -24,7 +27,7 @@ struct long_writes {
     struct thread_pool_job job;
     dw_engine *e;
     struct long_write *write; /* NULL: the slot is free */
-  } slots[LONG_WRITES_MAX];
+  } slots[LONG_WRITE_SLOTS];
   _Atomic uint64_t started, restarted;
 };
 

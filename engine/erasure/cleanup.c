@@ -31,7 +31,7 @@ int cleanup_flush(struct cleanup *c) {
   const struct conditional_write write = {decide_queued, c};
   const int rc = c->queued_count ? conditional_write(c->e, c->options, NULL, &write, NULL) : DW_OK;
   c->may_have_written |= c->queued_count && (rc == DW_OK || dw_error()->in_doubt);
-  c->queued.len = c->queued_count = 0;
+  c->queued_cost = c->queued.len = c->queued_count = 0;
   return rc;
 }
 

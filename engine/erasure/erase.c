@@ -276,7 +276,8 @@ static int visit_key(void *arg, struct slice key, struct slice value) {
   (void)value;
   if (!q->prefix && key.n > q->scanning.n) return DW_NOT_FOUND;
   q->record.keys += !q->passes;
-  return cleanup_queue(&q->deletes, key);
+  const int rc = linked_make_room(&q->deletes, key);
+  return rc ? rc : cleanup_queue(&q->deletes, key);
 }
 
 /* A prepared transaction may hold a value for a key that does not exist yet, which no delete would wait for. */

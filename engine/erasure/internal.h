@@ -108,6 +108,7 @@ struct cleanup {
   int (*finish)(struct write_view *, dw_batch *out); /* ends each write; may be NULL */
   struct buf queued;
   uint32_t queued_count;
+  uint64_t queued_cost;  /* see linked_make_room */
   bool may_have_written; /* a write was done or is in doubt */
 };
 void cleanup_postpone(struct cleanup *, dw_lsn recorded_lsn, const char *reason);
@@ -128,6 +129,8 @@ int linked_delete_older(struct cleanup *);
  * and for those whose own links do not carry the keys. */
 int linked_delete_older_of_others(struct cleanup *);
 int linked_clean(struct cleanup *);
+/* Call it before queueing the delete of a key, so that its merge records fit into the commit. It may write. */
+int linked_make_room(struct cleanup *, struct slice key);
 /* Sets `linked` and requested_ms of a new erasure. That time is not before any write that this cluster has seen. */
 int linked_describe(struct write_view *, struct slice name, struct erasure *);
 /* A decide function for a struct erasure_set. It makes all later writes to linked keys newer than those requests. */

@@ -90,7 +90,7 @@ static int check_size(uint64_t record_bytes) {
   if (record_bytes <= DW_MAX_LINKED_COMMIT_BYTES) return DW_OK;
   return dw_fail(DW_INVALID,
                  "nothing was written: one commit can change at most %u bytes of linked keys and their merge records; "
-                 "write or delete fewer keys at once",
+                 "write or delete fewer keys at once, or remove the elements of a large key in parts",
                  DW_MAX_LINKED_COMMIT_BYTES);
 }
 

@@ -272,10 +272,14 @@ static int64_t keys_added(struct over *o) {
   for (unsigned i = 0; i < o->count; i++) all += o->at[i].high - o->at[i].low;
   const uint32_t step = all / ADDED_LOOKS + 1;
   for (unsigned i = 0; i < o->count; i++) {
+    bool positioned = false;
     for (uint32_t at = o->at[i].low; at < o->at[i].high; at += step) {
       const struct wal_op op = run_op(o->at[i].run, at);
       if (outdated(o, i, &op)) continue;
-      o->under->ops->iter_seek(o->under, op.key + 1, op.klen - 1);
+      /* A seek steps over all deleted keys that follow, so it must not be repeated among them. */
+      if (!positioned || (under_valid(o) && compare_under(o, &op) > 0))
+        o->under->ops->iter_seek(o->under, op.key + 1, op.klen - 1);
+      positioned = true;
       const bool there = under_valid(o) && compare_under(o, &op) == 0;
       added += (op.type == OP_PUT) - there;
     }

@@ -103,6 +103,16 @@ def many_large_transactions_take_turns(here, there):
         assert [client.reply() for client in clients] == [["OK"]] * len(clients)
 
 
+def an_erasure_removes_a_set_whose_records_exceed_a_commit(here, there):
+    key = "set".ljust(30000, ".")  # each record repeats it
+    link(here, there)
+    set_links("pause", here, there)
+    here.pipeline(("SADD", key, *range(600)), ("SADD", key, *range(600, 1200)))
+    says(here.ask("DEL", key), "in parts")
+    erase(here, key)
+    assert not here.call("EXISTS", key)
+
+
 def large_and_small_writes_of_two_clusters_converge(here, there):
     def write(node, seed):
         rng, added = random.Random(seed), 0
@@ -128,4 +138,5 @@ def large_and_small_writes_of_two_clusters_converge(here, there):
 
 
 play(each_kind_of_large_write_moves_to_a_worker_in_both_clusters, large_writes_conflict_and_add_up_as_small_ones_do,
-     large_and_small_writes_of_two_clusters_converge, a_flush_waits_for_the_worker_of_a_link, many_large_transactions_take_turns)
+     large_and_small_writes_of_two_clusters_converge, a_flush_waits_for_the_worker_of_a_link, many_large_transactions_take_turns,
+     an_erasure_removes_a_set_whose_records_exceed_a_commit)

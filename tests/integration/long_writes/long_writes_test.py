@@ -207,6 +207,16 @@ def a_woken_long_command_waits_for_a_free_worker(node):
         assert len(first.reply()[1]) == 199999 and second.reply() == ["jobs", ["199999"]]
 
 
+def busy_workers_do_not_stop_a_link(here, there):
+    start_named(here.start("--script-timeout", "60s"), there)
+    pull(here, there)
+    with contextlib.ExitStack() as stack:
+        scripts = [stack.enter_context(lock(here, f"redis.call('SET', {i}, 1)")) for i in range(4)]
+        there.set("large", "." * 300_000)
+        await_("the link", lambda: here.call("EXISTS", "large"))
+        kill(here, scripts[0])
+
+
 def a_woken_command_whose_key_expires_on_the_worker_takes_another_key(node):
     node.start().call("RPUSH", "large", *range(50000))
     with node.connect() as client:
@@ -404,7 +414,7 @@ def pipelined_pops_share_a_commit(node):
     assert node.call("DBSIZE") == 0 == info(node, "total_error_replies")
 
 
-play(a_woken_long_command_waits_for_a_free_worker,
+play(a_woken_long_command_waits_for_a_free_worker, busy_workers_do_not_stop_a_link,
      an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_its_database, a_read_only_script_in_a_pipeline_holds_up_nobody,
      long_and_short_transfers_keep_the_total, a_watched_key_that_changes_meanwhile_aborts_the_transaction,
      long_writes_and_prepared_transactions_wait_for_each_other, a_long_script_increments_a_linked_counter,
