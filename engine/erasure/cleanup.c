@@ -201,7 +201,7 @@ static int visit_reservation(void *arg, struct slice key, struct slice value) {
   struct erasure *r = NULL;
   if (key.n != 1 + RESERVATION_ID_BYTES) return DW_OK; /* an entry of the due-time index */
   int rc = reservation_read((const char *)value.data, value.n, &held);
-  if (rc == DW_OK) rc = erasure_set_match(c->set, held.key.data, held.key.len, &r);
+  if (rc == DW_OK && held.amount) rc = erasure_set_match(c->set, held.key.data, held.key.len, &r);
   if (r && c->restoring && later_writes_find(c->later, NS_USER, buf_slice(&held.key)) == LATER_WHOLE_KEY) r = NULL;
   /* Another cluster's erasure may have left the counter, because it is not linked or has a newer value. */
   if (rc == DW_OK && r && r->remote) {
@@ -217,7 +217,7 @@ static int decide_reservation(struct cleanup *c, struct write_view *v, dw_batch 
   struct reservation held = {0};
   (void)c;
   int rc = reservation_get(v, id.data, &held);
-  if (rc == DW_OK) rc = reservation_forget(out, &held);
+  if (rc == DW_OK) rc = reservation_anonymize(v, out, &held);
   buf_free(&held.key);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -240,6 +240,20 @@ static int visit_token(void *arg, struct slice token, struct slice value) {
   if (c->restoring || c->now_ms >= used_ms + TOKEN_MIN_KEEP_MS) return cleanup_queue(c, token);
   cleanup_postpone(c, t.lsn, "stored replies of idempotency tokens to become a minute old");
   return DW_OK;
+}
+
+static int visit_missed_reply(void *erasure, struct slice token, struct slice value) {
+  const struct erasure *r = erasure;
+  struct token_record t;
+  if (token.n != TOKEN_BYTES || token_record_see(&t, (const char *)value.data, value.n)) return DW_OK;
+  if (token_ms(token.data) > r->recorded_ms + TOKEN_AHEAD_MS) return DW_NOT_FOUND;
+  return t.lsn < r->recorded_lsn && token_has_reply(&t, value.n) ? DW_CONFLICT : DW_OK;
+}
+
+int cleanup_find_missed_reply(dw_snapshot *snapshot, struct erasure *r, bool *found) {
+  const int rc = erasure_scan(snapshot, NS_TOKENS, (struct slice){0}, visit_missed_reply, r);
+  *found = rc == DW_CONFLICT;
+  return *found || rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 static int decide_token(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice token) {
@@ -321,7 +335,7 @@ int cleanup_delete_older(struct cleanup *c) {
   return run_pass(c, delete_older);
 }
 
-static int delete_other_records(struct cleanup *c) {
+static int delete_unlinked_records(struct cleanup *c) {
   static const struct {
     uint8_t ns;
     erasure_visit_fn visit;
@@ -337,6 +351,15 @@ static int delete_other_records(struct cleanup *c) {
     rc = cleanup_scan(c, (struct slice){0}, kinds[i].visit);
   }
   for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = disguise_hints(c, database_ns(db));
+  return rc;
+}
+
+int cleanup_unlinked_records(struct cleanup *c) {
+  return run_pass(c, delete_unlinked_records);
+}
+
+static int delete_other_records(struct cleanup *c) {
+  const int rc = delete_unlinked_records(c);
   return rc ? rc : linked_clean(c);
 }
 

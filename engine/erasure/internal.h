@@ -56,6 +56,7 @@ struct erasures {
   struct purge purge;
   dw_lsn seen_lsn; /* summary.changed_lsn at the last run */
   uint64_t due_ns, changed_ns, commit_ns, clean_ns;
+  uint64_t checked_epoch; /* in which it has looked for missed replies */
 };
 
 static inline struct erasures *erasures_of(const dw_engine *e) {
@@ -121,6 +122,9 @@ int cleanup_decide_delete(struct cleanup *, struct write_view *, dw_batch *out, 
  */
 int cleanup_delete_older(struct cleanup *);
 int cleanup_other_records(struct cleanup *);
+int cleanup_unlinked_records(struct cleanup *); /* the part of that which need not wait for linked clusters */
+/* Looks for a token that still has a reply from before the erasure. */
+int cleanup_find_missed_reply(dw_snapshot *, struct erasure *, bool *found);
 
 /* ---- linked_keys.c --------------------------------------------------------------------------------- */
 

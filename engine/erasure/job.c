@@ -157,7 +157,7 @@ static int advance_erasures(dw_engine *e, dw_lsn cleaned_lsn, bool *any_purging)
   }
   if (rc == DW_OK) atomic_store(&erasures_of(e)->oldest_open_ms, oldest_ms);
   for (int action = ERASURE_CLOSE; action > ERASURE_WAIT; action--) {
-    struct cleanup c = {.e = e, .set = &due[action], .now_ms = rc ? 0 : g->facts.now_ms};
+    struct cleanup c = {.e = e, .set = &due[action], .now_ms = rc ? 0 : greatest(g->facts.now_ms, dw_now_ms(e))};
     if (rc == DW_OK) rc = action == ERASURE_CLEAN ? clean_if_due(&c) : carry_out(&c, (enum erasure_action)action);
     buf_free(&due[action].bytes);
   }
@@ -182,10 +182,42 @@ static int keep_log_moving(dw_engine *e, uint64_t pause_ns) {
   return conditional_write(e, NULL, NULL, &(struct conditional_write){decide_empty_commit, NULL}, NULL);
 }
 
+static int decide_reopen(void *id, struct write_view *v, dw_batch *out) {
+  struct erasure r;
+  bool closed;
+  const int rc = erasure_get(&(struct keyspace){.log = v}, id, &r, &closed);
+  if (rc || r.stage < ERASURE_CLEANED) return rc;
+  r.stage = ERASURE_DELETED;
+  return erasure_put(v, out, &r, false);
+}
+
+/* A primary of an earlier release has left integer replies. Repeating the last erasure removes those of all. */
+static int reopen_if_replies_remain(dw_engine *e) {
+  struct erasure_set all = {0};
+  struct erasure *last = NULL;
+  dw_snapshot *snapshot = NULL;
+  bool found = false;
+  const uint64_t epoch = current_epoch(e);
+  if (erasures_of(e)->checked_epoch == epoch) return DW_OK;
+  int rc = dw_snapshot_create(e, &(dw_read_options){.consistency = DW_STRONG}, &snapshot);
+  if (rc == DW_OK) rc = erasures_changed(e, snapshot, &(dw_lsn){0}, &all);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&all); i++) {
+    struct erasure *r = erasure_set_at(&all, i);
+    if (r->stage >= ERASURE_CLEANED && (!last || r->recorded_lsn > last->recorded_lsn)) last = r;
+  }
+  if (last) rc = cleanup_find_missed_reply(snapshot, last, &found);
+  dw_snapshot_destroy(snapshot);
+  if (found) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_reopen, &last->id}, NULL);
+  if (rc == DW_OK) erasures_of(e)->checked_epoch = epoch;
+  buf_free(&all.bytes);
+  return rc;
+}
+
 static void run_primary(dw_engine *e, const struct erasure_summary *s, uint64_t pause_ns) {
   struct erasure_reason failure;
   bool purging = erasures_purged_lsn(e) < s->cleaned_lsn;
-  int rc = s->total ? advance_erasures(e, s->cleaned_lsn, &purging) : DW_OK;
+  int rc = s->total ? reopen_if_replies_remain(e) : DW_OK;
+  if (rc == DW_OK && s->total) rc = advance_erasures(e, s->cleaned_lsn, &purging);
   if (rc == DW_OK && purging) rc = keep_log_moving(e, pause_ns);
   if (rc == DW_OK) return;
   erasure_set_reason(&failure, "a retry after this error: %s", dw_error_keep().text);
@@ -298,12 +330,27 @@ static int add_concurrent(dw_engine *e, struct concurrent_erasures *concurrent, 
   return rc || first_ms == UINT64_MAX ? rc : concurrent->read_log(concurrent->arg, first_ms, w);
 }
 
+/* The restored data may be from the middle of an erasure. The node finishes that, but it may never be started. */
+static int clean_unfinished(dw_engine *e) {
+  struct erasure_set open = {0};
+  dw_snapshot *snapshot = NULL;
+  int rc = reopen_if_replies_remain(e);
+  if (rc == DW_OK) rc = dw_snapshot_create(e, NULL, &snapshot);
+  if (rc == DW_OK) rc = erasure_load(snapshot, false, &open);
+  dw_snapshot_destroy(snapshot);
+  if (rc == DW_OK && erasure_set_count(&open))
+    rc = cleanup_unlinked_records(&(struct cleanup){.e = e, .set = &open, .now_ms = UINT64_MAX});
+  buf_free(&open.bytes);
+  return rc;
+}
+
 int erasures_reapply(dw_engine *e, const struct erasure_set *later, struct concurrent_erasures *concurrent,
                      uint64_t *applied, uint64_t *keys) {
   struct erasure_set set = {0};
   struct later_writes writes = {.erasures = &set, .tag = engine_value_tag(e)};
   struct cleanup c = {.e = e, .set = &set, .restoring = true, .later = &writes};
-  int rc = find_missing(e, later, &set);
+  int rc = clean_unfinished(e);
+  if (rc == DW_OK) rc = find_missing(e, later, &set);
   if (rc == DW_OK && concurrent) rc = add_concurrent(e, concurrent, &writes);
   if (rc == DW_NOT_FOUND) { /* applying the concurrent ones could now delete later writes */
     set.bytes.len = writes.notes.len = 0;

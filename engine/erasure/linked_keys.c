@@ -308,9 +308,12 @@ static bool may_keep_older(struct cleanup *c, const struct merge_key *k) {
   return later_writes_find(c->later, ns, k->key) != LATER_NOTHING && !later_writes_is_locked(c->later, ns, k->key);
 }
 
-/* Like an expiry, this leaves no tombstone that could beat a newer write. */
+/* Like an expiry, this leaves no tombstone that could beat a newer write. A stock was sold out before its erasure, so
+ * cancelling its earlier steps would make it negative in a cluster that has the later ones. */
 static int remove_all_versions(struct write_view *v, dw_batch *out, struct loaded *l) {
-  const int rc = merge_key_update(l->m, v, out, &l->key, &(struct merge_update){.kind = MERGE_EXPIRE});
+  const int rc = l->rule.kind == MERGE_BOUNDED
+                     ? drop_record(l->m, out)
+                     : merge_key_update(l->m, v, out, &l->key, &(struct merge_update){.kind = MERGE_EXPIRE});
   return rc ? rc : merge_key_show(v, out, &l->key, l->rule, &(struct merge_visible){0});
 }
 

@@ -9,6 +9,7 @@
 #include "engine/erasure/internal.h"
 #include "engine/prepared/record.h"
 #include "engine/store/memory/treap.h"
+#include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 
 /* The delete of a key that never exists. No operation is shorter, so a commit cannot outgrow its limit. */
@@ -86,7 +87,7 @@ static int judge(struct stripping *s, const struct change *c, const struct wal_o
   s->erased = s->is_temporary && (op->type == OP_PUT || ns == NS_ELEMENTS);
   const int rc = erasure_each_key_of_op(ns == NS_ELEMENTS && is_element_of(c, op) ? &c->op : op, test_key, s);
   *keeps = s->named ? !s->erased : ns == NS_TOKENS || ns == NS_OWNERS || !erasure_ns_holds_user_data(ns);
-  s->keeps_key |= s->named && !s->erased;
+  s->keeps_key |= s->named ? !s->erased : ns == NS_TOKENS;
   return rc;
 }
 
@@ -102,6 +103,12 @@ static int add_op(struct stripping *s, const struct change *c, const struct wal_
   }
   const bool renames = op->key == c->op.key && c->head.type && c->old_ns && !c->whole;
   int rc = judge(s, c, op, &keeps);
+  uint8_t anonymous[RESERVATION_ANONYMOUS_BYTES];
+  if (rc == DW_OK && !keeps && reservation_anonymize_confirmed(op, anonymous)) {
+    s->keeps_key = true;
+    return batch_add_record(body, &(struct batch_record){OP_PUT, NS_RESERVATIONS, op->key + 1, op->klen - 1,
+                                                         .val = anonymous, .vlen = sizeof anonymous});
+  }
   if (rc || !keeps) return rc ? rc : buf_append(body, renames ? LOST_RENAME : PLACEHOLDER, sizeof PLACEHOLDER);
   if ((rc = buf_append(body, bytes.data, bytes.n))) return rc;
   if (op->key[0] == NS_TOKENS) token_clear_results(body->data + body->len - op->vlen, op->vlen);

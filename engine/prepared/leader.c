@@ -6,6 +6,7 @@
 #include "engine/format/features.h"
 #include "engine/prepared/gap_time.h"
 #include "engine/role/history.h"
+#include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
 static int load_locks(struct write_view *);
@@ -67,8 +68,10 @@ int prepared_record_load(struct write_view *v, const dw_token *id, struct prepar
     const struct prepared_key key = prepared_key(kinds[i], id);
     if ((rc = write_view_get(v, NS_PREPARED, &key, sizeof key, see_record, state_of(v))) != DW_NOT_FOUND) return rc;
   }
-  state_of(v)->record = (struct prepared_record){.state = DW_TXN_UNKNOWN};
-  return DW_OK;
+  bool replayed; /* a failover has lost its commit, and an operator has repeated the writes */
+  rc = token_was_replayed(v, id, &replayed);
+  state_of(v)->record = (struct prepared_record){.state = replayed ? DW_TXN_COMMITTED : DW_TXN_UNKNOWN};
+  return rc;
 }
 
 int prepared_owner(struct write_view *v, const dw_token *id, uint32_t *user_id) {

@@ -112,9 +112,19 @@ static int refund(struct write_view *v, dw_batch *out, const struct reservation 
   return rc ? rc : counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
+static int put_ended(dw_engine *e, struct write_view *v, dw_batch *out, struct reservation *r,
+                     enum reservation_state state) {
+  uint8_t key[RESERVATION_DUE_BYTES];
+  const int rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
+  const uint64_t now = write_view_now_ms(v), made = token_ms(r->id);
+  r->state = state;
+  r->ended = write_view_lsn(v);
+  r->due_ms = (made > now ? made : now) + RESERVATION_KEPT_MS; /* by then, can_be_new rejects the id as too old */
+  return rc ? rc : put(e, v, out, r);
+}
+
 int reservation_end(dw_engine *e, struct write_view *v, dw_batch *out, struct reservation *r,
                     enum reservation_state state, struct counter_deltas *notes) {
-  uint8_t key[RESERVATION_DUE_BYTES];
   int rc = state == RESERVATION_CONFIRMED ? DW_OK : refund(v, out, r, notes);
   /* The counter was replaced by a value that cannot take the refund, or its merge rule has changed. Skip the refund, so
    * that other expiries proceed. */
@@ -127,13 +137,39 @@ int reservation_end(dw_engine *e, struct write_view *v, dw_batch *out, struct re
                  (long long)r->amount, (ull)r->reserved);
     rc = DW_OK;
   }
-  if (rc == DW_OK) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
-  if (rc) return rc;
-  const uint64_t now = write_view_now_ms(v), made = token_ms(r->id);
-  r->state = state;
-  r->ended = write_view_lsn(v);
-  r->due_ms = (made > now ? made : now) + RESERVATION_KEPT_MS; /* by then, can_be_new rejects the id as too old */
-  return put(e, v, out, r);
+  return rc ? rc : put_ended(e, v, out, r, state);
+}
+
+static int clear_details(struct reservation *r) {
+  r->amount = r->left = 0;
+  r->key.len = 0;
+  return buf_append(&r->key, "", 1);
+}
+
+int reservation_anonymize(struct write_view *v, dw_batch *out, struct reservation *r) {
+  dw_engine *e = write_view_engine(v);
+  const int rc = clear_details(r);
+  return rc ? rc : r->state == RESERVATION_HELD ? put_ended(e, v, out, r, RESERVATION_CANCELLED) : put(e, v, out, r);
+}
+
+bool reservation_anonymize_confirmed(const struct wal_op *op, uint8_t record[RESERVATION_ANONYMOUS_BYTES]) {
+  memset(record, 0, RESERVATION_ANONYMOUS_BYTES);
+  record[0] = RESERVATION_CONFIRMED;
+  return reservation_counter_key(op, &(const uint8_t *){NULL}, &(size_t){0}) && op->val[0] == RESERVATION_CONFIRMED;
+}
+
+int reservation_decide_replayed(void *id, struct write_view *v, dw_batch *out) {
+  struct reservation r = {.reserved = write_view_lsn(v)};
+  struct counter_deltas notes = {.n = 0};
+  dw_engine *e = write_view_engine(v);
+  int rc = reservation_get(v, ((const dw_token *)id)->bytes, &r);
+  if (rc == DW_NOT_FOUND) rc = DW_OK;
+  if (rc == DW_OK && r.state == RESERVATION_HELD) rc = reservation_end(e, v, out, &r, RESERVATION_EXPIRED, &notes);
+  /* With its amount, the record would be subtracted once more if this commit were replayed too. */
+  if (rc == DW_OK && r.state != RESERVATION_CONFIRMED && (rc = clear_details(&r)) == DW_OK)
+    rc = put_ended(e, v, out, &r, RESERVATION_CONFIRMED);
+  buf_free(&r.key);
+  return rc || !notes.n ? rc : counter_write_deltas(v, out, &notes);
 }
 
 int reservation_forget(dw_batch *out, const struct reservation *r) {
@@ -231,11 +267,11 @@ static int can_be_new(struct write_view *v, const dw_token *id) {
 }
 
 static int again(struct write_view *v, struct asked *a, const struct reservation *r) {
-  if (r->amount != a->amount || r->key.len != a->klen || memcmp(r->key.data, a->key, a->klen) != 0)
+  if (r->amount && (r->amount != a->amount || r->key.len != a->klen || memcmp(r->key.data, a->key, a->klen) != 0))
     return dw_fail(DW_INVALID,
                    "nothing was done: this reservation id was already used for a different key or amount, at LSN %llu",
                    (ull)r->reserved);
-  show_left(a, r->left);
+  if (r->amount) show_left(a, r->left);
   write_view_mark_retry(v, r->reserved);
   return DW_OK;
 }

@@ -17,7 +17,9 @@
  * header (first_reserved). Increments keep that field; deleting or replacing the value drops it. The amount is refunded
  * only if the field is set and is not later than the reservation, so deletes and plain puts need not look for
  * reservations. Reservations made by release 3a33994 are not bound, and are refunded to whichever counter has the
- * key. */
+ * key.
+ *
+ * An anonymous record has the amount 0 and a zero byte as its key. It only keeps a retry from reserving again. */
 #ifndef DW_ENGINE_TXN_RESERVATIONS_H
 #define DW_ENGINE_TXN_RESERVATIONS_H
 
@@ -53,6 +55,11 @@ int reservation_end(dw_engine *, struct write_view *, dw_batch *out, struct rese
 /* Calls `fn` for each held reservation until it returns an error. For rare decide functions: it reads all records. */
 int reservations_each_held(struct write_view *, int (*fn)(void *arg, const struct reservation *), void *arg);
 int reservation_forget(dw_batch *out, const struct reservation *);
+/* Makes the record anonymous. A held reservation is cancelled without a refund. */
+int reservation_anonymize(struct write_view *, dw_batch *out, struct reservation *);
+/* If the operation stores a confirmed reservation, sets `record` to an anonymous one and returns true. */
+#define RESERVATION_ANONYMOUS_BYTES 42u
+bool reservation_anonymize_confirmed(const struct wal_op *, uint8_t record[RESERVATION_ANONYMOUS_BYTES]);
 /* builds the key from due_ms and id */
 size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_DUE_BYTES]);
 
@@ -70,6 +77,10 @@ int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, 
                      int64_t amount, uint64_t hold_ms, const struct conditional_write *also, dw_lsn *);
 int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id, enum reservation_state,
                        const struct conditional_write *also, dw_lsn *);
+
+/* A decide function for a confirmation that a failover has lost, once a replay has subtracted its amount. `id` is a
+ * dw_token. It refunds what this cluster still holds for the id, and records it as confirmed. */
+int reservation_decide_replayed(void *id, struct write_view *, dw_batch *out);
 
 /* ---- reservations_expire.c -------------------------------------------------------------------------------- */
 

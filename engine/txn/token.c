@@ -203,6 +203,15 @@ int token_record_write_if_unused(struct write_view *v, const dw_token *t, dw_bat
   return note(v, t, TOKEN_DONE, &no_reply, &(struct buf){.data = &(uint8_t){0}, .len = 1}, out);
 }
 
+int token_was_replayed(struct write_view *v, const dw_token *t, bool *replayed) {
+  struct token_record r;
+  struct buf extra = {0};
+  const int rc = look(v, t, &r, &extra);
+  *replayed = rc == DW_OK && extra.len == 1;
+  buf_free(&extra);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
 struct question {
   const dw_token *token;
   struct plan_result result;
@@ -218,8 +227,9 @@ static int look_for_write(struct write_view *v, const dw_token *t, struct token_
   const int reserved = reservation_get(v, t->bytes, &held);
   buf_free(&held.key);
   if (reserved) return reserved == DW_NOT_FOUND ? rc : reserved;
-  *r = (struct token_record){
-      .kind = TOKEN_DONE, .lsn = held.reserved, .result = {.failed = UINT32_MAX, .added_n = 1, .added = {held.left}}};
+  *r = (struct token_record){.kind = TOKEN_DONE,
+                             .lsn = held.reserved,
+                             .result = {.failed = UINT32_MAX, .added_n = held.amount != 0, .added = {held.left}}};
   return DW_OK;
 }
 

@@ -35,6 +35,7 @@ int token_record_write(struct write_view *, const dw_token *, const struct plan_
 /* Records a write without its reply, but does nothing if the token has a record or is too old. Unlike token_check, it
  * does not mark the write as a retry. */
 int token_record_write_if_unused(struct write_view *, const dw_token *, dw_batch *out, bool *added);
+int token_was_replayed(struct write_view *, const dw_token *, bool *replayed); /* that function has recorded it */
 /* Checks the id of a new reservation. Returns DW_CONFLICT if dw_outcome has revoked it, and DW_STALE if dw_outcome
  * may have revoked it but the record is gone. */
 int token_check_not_revoked(struct write_view *, const dw_token *);

@@ -62,6 +62,7 @@ struct question {
     ASKED_NAME,
     ASKED_CONFIRMED,
     ASKED_RECORD,
+    ASKED_TO_CONFIRM,
     ASKED_TIME,
     ASKED_WAS_MISSING,
     ASKED_WAS_FINISHED,
@@ -167,6 +168,12 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     r->older_release = true;
     return DW_OK;
   }
+  if (reply->kind == '-' && q->what == ASKED_TO_CONFIRM &&
+      (is_older_release(reply) || resp_reader_begins(reply, "NOPERM"))) {
+    printf("warning: cannot record a replayed reservation, so a client's retry may take its amount again: %.*s\n",
+           (int)reply->text.len, (const char *)reply->text.data);
+    return DW_OK;
+  }
   if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
     const struct lost_collection *l = q->op->collection;
     r->report.incomplete += l && !l->skipped && !q->op->rejected;
@@ -205,6 +212,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     q->op->counted = true;
     q->op->done++;
     break;
+  case ASKED_TO_CONFIRM:
   case ASKED_RECORD:
   case ASKED_ELSE: break;
   }
@@ -483,7 +491,11 @@ static int record_tokens(struct replay *r) {
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
     if (is_to_record(one)) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
-    if (tokens.count == GROUP_OPS) rc = record(r, &tokens);
+    if (one->confirms && !one->known)
+      rc =
+          ask(r, (struct question){.what = ASKED_TO_CONFIRM}, 3, (const void *[]){"DW.CONFIRM", one->token, "REPLAYED"},
+              (const size_t[]){strlen("DW.CONFIRM"), TOKEN_BYTES, strlen("REPLAYED")});
+    if (rc == DW_OK && tokens.count + r->expected == GROUP_OPS) rc = record(r, &tokens);
   }
   return rc ? rc : record(r, &tokens);
 }
@@ -496,6 +508,7 @@ static void print_tokens(const struct replay_tokens *tokens) {
     dw_token token;
     memcpy(token.bytes, one->token, TOKEN_BYTES);
     if (is_to_record(one)) printf("DW.REPLAYED %s\n", prepared_id_text(&token).text);
+    if (one->confirms && !one->known) printf("DW.CONFIRM %s REPLAYED\n", prepared_id_text(&token).text);
   }
 }
 
@@ -543,7 +556,7 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
   const bool wrote_all = rc == DW_OK;
-  if (wrote_all && records_tokens) rc = record_tokens(r);
+  if (wrote_all && !o->dry_run && !o->only_missing) rc = record_tokens(r);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
   else if (rc && wrote_all)

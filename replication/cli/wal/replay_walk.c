@@ -80,7 +80,8 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
   const struct replay_sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
   const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
   w->gave_back = false;
-  if (rc == DW_OK && counts) rc = w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = put, .sum = &sum});
+  if (rc == DW_OK && counts && r.amount)
+    rc = w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = put, .sum = &sum});
   buf_free(&r.key);
   buf_free(&key);
   return rc;

@@ -5,10 +5,10 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_flags, await_complete, erase, erasures, fill, go_back_to_the_copy, pass_tolerance, pull, start_named
+from markers import archive_flags, await_complete, erase, erasures, fill, go_back_to_the_copy, pass_tolerance, pull, start_named, token
 from nodes import dabbawal, faked_clock
 from old_release import build_release
-from processes import Processes, free_ports
+from processes import Processes, await_, free_ports
 from scenes import SOURCE, play, skip
 
 
@@ -28,6 +28,18 @@ def upgrade(node):
     node.stop().programs = None
     node.env = {}
     node.start()
+
+
+def an_upgrade_removes_the_integer_replies_that_an_erasure_has_left(node):
+    write = ("DW.ONCE", token(age_s=120), "INCRBY", "balance", 987)
+    start_older(node)
+    node.call(*write)
+    erase(node, "balance")
+    await_complete(node)
+    assert node.call(*write) == 987
+    upgrade(node)
+    await_("the reply to go", lambda: "DONE" in str(node.ask(*write)))
+    await_complete(node)
 
 
 def a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures(source, puller):
@@ -79,7 +91,8 @@ def a_record_without_epoch_hashes_spares_the_writes_of_a_copy_with_a_slow_clock(
 
 with Processes("release") as building:
     if older_programs := build_release(SOURCE, "9fddb84", building.dir):
-        play(a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures,
+        play(an_upgrade_removes_the_integer_replies_that_an_erasure_has_left,
+             a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures,
              an_erasure_that_was_withheld_until_the_upgrade_spares_the_puller,
              a_record_without_epoch_hashes_spares_the_writes_of_a_copy_with_a_slow_clock)
     else:

@@ -1,0 +1,98 @@
+"""Tests that a retry neither repeats a write nor shows erased numbers.   usage: retries_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
+
+import pathlib
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from markers import archive_flags, await_complete, deliver, erase, pull, start_named, token
+from nodes import dabbawal, faked_clock
+from processes import await_
+from replays import diverge
+from scenes import play, says
+
+BALANCE = 0x1A2B3C4D5E6F71
+
+
+def reserve(reservation, key="stock"):
+    return "DW.RESERVE", reservation, key, 30, 3600000
+
+
+def an_erased_reservation_is_not_made_again(node):
+    confirmed, held = token(), token()
+    node.start().pipeline("SET stock 100", reserve(confirmed), ("DW.CONFIRM", confirmed), reserve(held))
+    erase(node, "stock")
+    await_complete(node)
+    node.set("stock", 500)
+    for reservation in (confirmed, held):
+        says(node.ask(*reserve(reservation)), "DONE")
+        assert node.call("DW.OUTCOME", reservation)
+    says(node.ask("DW.CONFIRM", held), "cancelled")
+    assert node.pipeline(("DW.CONFIRM", confirmed), ("DW.CANCEL", held), "GET stock") == ["OK", "OK", "500"]
+
+
+def replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased(old, new):
+    shared, lost, erased, once, txn = (token(age_s=120) for _ in range(5))
+    writes = [("DW.CONFIRM", shared), reserve(lost), ("DW.CONFIRM", lost), reserve(erased, "gone"), ("DW.CONFIRM", erased),
+              ("DW.ONCE", once, "INCR", "gone"), ("MULTI",), ("INCR", "paid"), ("DW.PREPARE", txn, "ACCEPTRISK"), ("DW.COMMIT", txn, "ACCEPTRISK")]
+    old.start("--node-id", 1).pipeline("MSET stock 100 gone 100", reserve(shared))
+    file = diverge(old.stop(), new, lambda node: node.pipeline(*writes))
+    erase(new, "gone")
+    await_complete(new)
+    new.set("gone", 500)
+    dabbawal("diverged", "replay", file, "--to", new.resp)
+    with new.connect() as client:
+        replies = [client.ask(*write) for write in writes]
+    assert new.call("MGET", "stock", "gone", "paid") == ["40", "500", "1"] and replies[0] == replies[2] == "OK", replies
+
+
+def a_clock_that_went_back_does_not_keep_a_reply(node):
+    write = ("DW.ONCE", token(age_s=120), "INCR", "balance")
+    node.start().call(*write)
+    node.stop().env = faked_clock(FAKETIME="-1h")
+    erase(node.start(), "balance")
+    await_complete(node)
+    says(node.ask(*write), "DONE")
+
+
+def archive(node):
+    lsn = node.set("other", "kept")
+    node.await_archived(lsn)
+    return lsn
+
+
+def a_restore_to_the_middle_of_an_erasure_has_no_replies(node):
+    flags = archive_flags(node)
+    node.start(*flags).call("DW.ONCE", token(), "INCRBY", "balance", BALANCE)
+    erase(node, "balance")
+    archive(node)
+    dabbawal("backup", flags[1], "--from", node.resp)
+    dabbawal("restore", flags[1], "restored")
+    assert not [path for path in pathlib.Path("restored").rglob("*.sst") if BALANCE.to_bytes(7, "little") in path.read_bytes()]
+
+
+def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
+    flags = archive_flags(here)
+    start_named(here.start(*flags), there)
+    for node in (here, there):
+        dabbawal("merge", "set", node.resp, "stock", "bounded")
+    pull(here, there)
+    pull(there, here)
+    here.call("INCR", "stock")
+    lsn = archive(here)
+    shutil.copytree(here.stop().dir, "copy")
+    here.start()
+    await_("the sale", lambda: here.ask("DECR", "stock") == 0)
+    deliver(here, there)
+    erase(there, "stock")
+    await_complete(there)
+    dabbawal("restore", flags[1], "restored", "--to-lsn", lsn)
+    assert "stock" not in dabbawal("export", "restored")
+    here.stop().dir = "copy"
+    assert here.start().call("MGET", "stock", "other") == [None, "kept"]
+
+
+play(an_erased_reservation_is_not_made_again, replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased,
+     a_clock_that_went_back_does_not_keep_a_reply, a_restore_to_the_middle_of_an_erasure_has_no_replies,
+     erased_stock_stops_neither_a_restore_nor_a_copy)
