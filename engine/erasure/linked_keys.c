@@ -420,6 +420,13 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
 
 /* ---- the conflict log ------------------------------------------------------------------------------ */
 
+/* Only a reopened erasure meets such a value. */
+static bool follows_all_purges(const struct erasure *r, uint64_t written_ms) {
+  for (uint32_t i = 0; i < r->peer_count; i++)
+    if (r->peers[i].stage < ERASURE_PURGED) return false;
+  return r->peer_count && r->purged_ms && written_ms > r->purged_ms;
+}
+
 static int visit_conflict(void *arg, const dw_conflict *conflict) {
   struct cleanup *c = arg;
   struct erasure *r;
@@ -429,6 +436,7 @@ static int visit_conflict(void *arg, const dw_conflict *conflict) {
   if (rc || !r) return rc;
   if (conflict->written_ms <= r->requested_ms || conflict->time_ms <= r->recorded_ms)
     return cleanup_queue(c, (struct slice){id, sizeof id});
+  if (follows_all_purges(r, conflict->written_ms)) return DW_OK;
   r->kept_keys = !c->restoring; /* the value may be made from an erased one, and its key may no longer show that */
   return DW_OK;
 }

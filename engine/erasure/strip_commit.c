@@ -16,6 +16,10 @@
 static const uint8_t PLACEHOLDER[] = {OP_DELETE, 2, NS_ERASURES, 'x'};
 static const uint8_t LOST_RENAME[] = {OP_DELETE, 2, NS_ERASURES, 'r'};
 
+bool erasure_is_placeholder(const struct wal_op *op) {
+  return op->klen == 2 && memcmp(op->key, PLACEHOLDER + 2, 2) == 0;
+}
+
 bool erasure_marks_lost_rename(const struct wal_op *op) {
   return op->klen == 2 && memcmp(op->key, LOST_RENAME + 2, 2) == 0;
 }

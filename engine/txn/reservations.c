@@ -158,18 +158,15 @@ bool reservation_anonymize_confirmed(const struct wal_op *op, uint8_t record[RES
   return reservation_counter_key(op, &(const uint8_t *){NULL}, &(size_t){0}) && op->val[0] == RESERVATION_CONFIRMED;
 }
 
-int reservation_decide_replayed(void *id, struct write_view *v, dw_batch *out) {
+/* With its amount, the record would be subtracted once more if this commit were replayed too. */
+int reservation_record_replayed(struct write_view *v, const dw_token *id, dw_batch *out, bool *added) {
   struct reservation r = {.reserved = write_view_lsn(v)};
-  struct counter_deltas notes = {.n = 0};
-  dw_engine *e = write_view_engine(v);
-  int rc = reservation_get(v, ((const dw_token *)id)->bytes, &r);
-  if (rc == DW_NOT_FOUND) rc = DW_OK;
-  if (rc == DW_OK && r.state == RESERVATION_HELD) rc = reservation_end(e, v, out, &r, RESERVATION_EXPIRED, &notes);
-  /* With its amount, the record would be subtracted once more if this commit were replayed too. */
-  if (rc == DW_OK && r.state != RESERVATION_CONFIRMED && (rc = clear_details(&r)) == DW_OK)
-    rc = put_ended(e, v, out, &r, RESERVATION_CONFIRMED);
+  int rc = reservation_get(v, id->bytes, &r);
+  *added = rc == DW_NOT_FOUND || (rc == DW_OK && r.state != RESERVATION_HELD && r.state != RESERVATION_CONFIRMED);
+  if (*added && (rc = clear_details(&r)) == DW_OK)
+    rc = put_ended(write_view_engine(v), v, out, &r, RESERVATION_CONFIRMED);
   buf_free(&r.key);
-  return rc || !notes.n ? rc : counter_write_deltas(v, out, &notes);
+  return rc;
 }
 
 int reservation_forget(dw_batch *out, const struct reservation *r) {

@@ -78,9 +78,9 @@ int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, 
 int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id, enum reservation_state,
                        const struct conditional_write *also, dw_lsn *);
 
-/* A decide function for a confirmation that a failover has lost, once a replay has subtracted its amount. `id` is a
- * dw_token. It refunds what this cluster still holds for the id, and records it as confirmed. */
-int reservation_decide_replayed(void *id, struct write_view *, dw_batch *out);
+/* For a confirmation that a failover has lost, once a replay has subtracted its amount. Records the id as confirmed,
+ * and sets *added, unless it is confirmed or held here. */
+int reservation_record_replayed(struct write_view *, const dw_token *id, dw_batch *out, bool *added);
 
 /* ---- reservations_expire.c -------------------------------------------------------------------------------- */
 

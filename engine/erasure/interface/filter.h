@@ -95,5 +95,6 @@ int erasure_strip_commit(const struct wal_commit *, uint64_t tag, erasure_key_te
 /* Returns true if the operation stands for the rename of a large collection to an erased key. The next operation
  * deletes its old key. */
 bool erasure_marks_lost_rename(const struct wal_op *);
+bool erasure_is_placeholder(const struct wal_op *); /* it stands for any other removed operation */
 
 #endif

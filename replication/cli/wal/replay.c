@@ -34,6 +34,7 @@
 
 #include "engine/prepared/record.h"
 #include "engine/role/diverged.h"
+#include "engine/store/memory/treap.h"
 #include "engine/txn/counter.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
@@ -63,6 +64,7 @@ struct question {
     ASKED_CONFIRMED,
     ASKED_RECORD,
     ASKED_TO_CONFIRM,
+    ASKED_RECORD_CONFIRMED,
     ASKED_TIME,
     ASKED_WAS_MISSING,
     ASKED_WAS_FINISHED,
@@ -128,6 +130,11 @@ static bool is_older_release(const struct resp_reader *reply) {
          strstr(error, "number of arguments");
 }
 
+static bool is_not_held(const struct resp_reader *reply) {
+  return resp_reader_begins(reply, "CONFLICT ") || resp_reader_begins(reply, "ERR DW_NOT_FOUND") ||
+         is_older_release(reply);
+}
+
 /* The erasure has also deleted what the replay had written to the key before. */
 static void report_erased(struct replay *r, struct group_op *op) {
   if (op->erased) return;
@@ -168,10 +175,10 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     r->older_release = true;
     return DW_OK;
   }
-  if (reply->kind == '-' && q->what == ASKED_TO_CONFIRM &&
-      (is_older_release(reply) || resp_reader_begins(reply, "NOPERM"))) {
-    printf("warning: cannot record a replayed reservation, so a client's retry may take its amount again: %.*s\n",
-           (int)reply->text.len, (const char *)reply->text.data);
+  if (reply->kind == '-' && q->what == ASKED_TO_CONFIRM && is_not_held(reply)) return DW_OK;
+  if (reply->kind == '-' && q->what == ASKED_RECORD_CONFIRMED && resp_reader_begins(reply, "ERR ") &&
+      !resp_reader_begins(reply, "ERR DW_")) {
+    r->older_release = true; /* it takes CONFIRMED for a malformed token */
     return DW_OK;
   }
   if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
@@ -213,6 +220,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     q->op->done++;
     break;
   case ASKED_TO_CONFIRM:
+  case ASKED_RECORD_CONFIRMED:
   case ASKED_RECORD:
   case ASKED_ELSE: break;
   }
@@ -468,6 +476,18 @@ static int flush(struct replay *r) {
   return rc;
 }
 
+/* The primary has already subtracted what it still holds. Such a confirmation is then skipped, as after a retry. */
+static int confirm_held(struct replay *r) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
+    const void *argv[] = {"DW.CONFIRM", r->names->list[i].token};
+    if (r->names->list[i].confirms)
+      rc = ask(r, (struct question){.what = ASKED_TO_CONFIRM}, 2, argv, (const size_t[]){strlen(argv[0]), TOKEN_BYTES});
+    if (rc == DW_OK && r->expected == GROUP_OPS) rc = await(r);
+  }
+  return rc ? rc : await(r);
+}
+
 static int ask_names(struct replay *r) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
@@ -481,20 +501,16 @@ static int ask_names(struct replay *r) {
   return rc;
 }
 
-static bool is_to_record(const struct replay_token *token) {
-  return !token->known && !token->confirms;
-}
-
 static int record_tokens(struct replay *r) {
   struct token_group tokens = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
-    if (is_to_record(one)) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
-    if (one->confirms && !one->known)
-      rc =
-          ask(r, (struct question){.what = ASKED_TO_CONFIRM}, 3, (const void *[]){"DW.CONFIRM", one->token, "REPLAYED"},
-              (const size_t[]){strlen("DW.CONFIRM"), TOKEN_BYTES, strlen("REPLAYED")});
+    if (!one->known && !one->confirms) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
+    if (!one->known && one->confirms)
+      rc = ask(r, (struct question){.what = ASKED_RECORD_CONFIRMED}, 3,
+               (const void *[]){"DW.REPLAYED", "CONFIRMED", one->token},
+               (const size_t[]){strlen("DW.REPLAYED"), strlen("CONFIRMED"), TOKEN_BYTES});
     if (rc == DW_OK && tokens.count + r->expected == GROUP_OPS) rc = record(r, &tokens);
   }
   return rc ? rc : record(r, &tokens);
@@ -507,8 +523,7 @@ static void print_tokens(const struct replay_tokens *tokens) {
   for (const struct replay_token *one = tokens->list; one < tokens->list + tokens->n; one++) {
     dw_token token;
     memcpy(token.bytes, one->token, TOKEN_BYTES);
-    if (is_to_record(one)) printf("DW.REPLAYED %s\n", prepared_id_text(&token).text);
-    if (one->confirms && !one->known) printf("DW.CONFIRM %s REPLAYED\n", prepared_id_text(&token).text);
+    if (!one->known) printf("DW.REPLAYED %s%s\n", one->confirms ? "CONFIRMED " : "", prepared_id_text(&token).text);
   }
 }
 
@@ -531,8 +546,10 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .vlen = op->type == OP_PUT ? op->vlen : 0};
   if (o->what == REPLAY_COLLECTION)
     g->collection = lost_collections_find(&r->plan->collections, (struct slice){op->key, op->klen});
-  if (g->adds) {
-    g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, o->sum);
+  int64_t number = o->sum;
+  if (g->adds ||
+      (o->held && counter_parse(val, g->vlen, &number) && !__builtin_add_overflow(number, o->held, &number))) {
+    g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, number);
     val = text;
   }
   int rc = buf_append(&r->report.bytes, op->key + 1, g->klen);
@@ -547,7 +564,7 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
   const bool needs_run = !o->dry_run && (r->plan->adds || r->names->n);
   bool records_tokens = false;
   for (size_t i = 0; i < r->names->n && !o->dry_run && !o->only_missing; i++)
-    records_tokens |= is_to_record(&r->names->list[i]);
+    records_tokens |= !r->names->list[i].known;
   int rc = needs_run || o->resume ? replay_run_open(&r->run, r->erased.address, file, records_tokens, o) : DW_OK;
   if (rc) return rc;
   if (o->resume)
@@ -556,7 +573,7 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
   const bool wrote_all = rc == DW_OK;
-  if (wrote_all && !o->dry_run && !o->only_missing) rc = record_tokens(r);
+  if (wrote_all && records_tokens) rc = record_tokens(r);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
   else if (rc && wrote_all)
@@ -587,6 +604,7 @@ static int replay_file(const char *file, const struct replay_options *o) {
     x.counters = (struct replay_counters){.address = address, .file = file};
     names.erased = &r->planned;
     rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
+    if (rc == DW_OK && !o->dry_run && !o->only_missing) rc = confirm_held(r);
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);
@@ -618,6 +636,7 @@ static int replay_file(const char *file, const struct replay_options *o) {
   free(r);
   free(address);
   free(names.list);
+  treap_unref(names.ended);
   replay_plan_free(&x);
   return rc;
 }

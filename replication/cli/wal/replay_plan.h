@@ -12,6 +12,7 @@ enum replay_outcome_kind { REPLAY_NOTHING, REPLAY_AS_IT_IS, REPLAY_ADDED, REPLAY
 struct replay_outcome {
   enum replay_outcome_kind what;
   int64_t sum;
+  int64_t held;   /* to add to the value, because the new primary cannot return these reservations */
   bool linked;    /* the sum is only listed */
   bool may_count; /* the value is a number that may have come from the key's earlier one */
 };

@@ -81,15 +81,23 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
   const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
   w->gave_back = false;
   if (rc == DW_OK && counts && r.amount)
-    rc = w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = put, .sum = &sum});
+    rc = w->fn(
+        w->arg, w->ordinal++,
+        &(struct replay_step){.op = put, .sum = &sum, .stays_held = !treap_find(w->names->ended, op->key, op->klen)});
   buf_free(&r.key);
   buf_free(&key);
   return rc;
 }
 
 static int walk_change(struct walk *w, const struct change *c) {
-  struct replay_step s = {c->op,      sum_of(w, &c->op), c->head.type ? c : NULL, c->head.deadline_ms,
-                          w->wall_ms, w->linked,         w->hides_increments,     w->renamed_away};
+  struct replay_step s = {.op = c->op,
+                          .sum = sum_of(w, &c->op),
+                          .collection = c->head.type ? c : NULL,
+                          .deadline_ms = c->head.deadline_ms,
+                          .wall_ms = w->wall_ms,
+                          .linked = w->linked,
+                          .hides_increments = w->hides_increments,
+                          .renamed_away = w->renamed_away};
   w->renamed_away = erasure_marks_lost_rename(&c->op);
   if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
   w->gave_back = s.sum != NULL;
@@ -169,7 +177,7 @@ static int find_transaction(struct walk *w, const struct wal_commit *c, const ui
   for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
     const uint8_t *found = prepared_writes_id(&op);
     if (found && op.type == OP_PUT) return treap_put(&w->prepared, found, TOKEN_BYTES, "", 0);
-    writes |= ns_is_database(op.key[0]);
+    writes |= ns_is_database(op.key[0]) || erasure_is_placeholder(&op);
     if (found && writes) *id = found;
   }
   return DW_OK;
@@ -193,6 +201,15 @@ static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, 
   if (!w->names->whole) return add_name(w->names, lsn, token, confirms);
   *walked = !w->names->list[w->name++].known;
   return DW_OK;
+}
+
+static int note_ended_reservations(struct replay_tokens *x, const struct wal_commit *c) {
+  struct wal_op op;
+  int rc = DW_OK;
+  for (size_t at = 0; rc == DW_OK && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;)
+    if (reservation_counter_key(&op, &(const uint8_t *){NULL}, &(size_t){0}) && op.val[0] != RESERVATION_HELD)
+      rc = treap_put(&x->ended, op.key, op.klen, "", 0);
+  return rc;
 }
 
 static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
@@ -235,6 +252,7 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   for (dw_lsn lsn = b->h.first_lsn; rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; lsn++) {
     if (lsn <= w->shared_lsn && !commit_is_staged_part(&c)) continue;
     if (!w->names->whole) print_ranges(lsn, &c);
+    if (!w->names->whole && (rc = note_ended_reservations(w->names, &c))) break;
     if (upgrades_format(&c)) w->names->upgrade_lsn = lsn;
     if ((rc = look_at_name(w, lsn, &c, &walked)) || !walked || cli_has_extension(&c, EXT_SWEPT)) continue;
     if ((rc = replay_strip_erased(w->names->erased, lsn, w->tag, &c, &w->stripped)) || was_merged(w, &c)) continue;

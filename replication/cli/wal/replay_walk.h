@@ -21,6 +21,7 @@ struct replay_step {
   bool linked;           /* its commit changes linked keys */
   bool hides_increments; /* its commit may have increments without a `sum` */
   bool renamed_away;     /* a delete: the collection got an erased name, and may have had other names after that */
+  bool stays_held;       /* `sum` returns a reservation that the file does not end */
 };
 typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_step *);
 
@@ -34,6 +35,7 @@ struct replay_token {
 struct replay_tokens {
   struct replay_token *list;
   size_t n, cap;
+  struct treap_node *ended;             /* the ids of the reservations that end in the file */
   bool whole;                           /* pass 0 has finished */
   dw_lsn upgrade_lsn;                   /* of the upgrade to format 2, if the file has it */
   const struct replay_erasures *erased; /* what later passes leave out */
@@ -41,7 +43,7 @@ struct replay_tokens {
 
 /* While tokens->whole is false, only collects the file's tokens and prints its range deletes; `fn` may be NULL. After
  * that, calls `fn` for each operation that is to be replayed, with the same ordinals each time. The caller frees
- * tokens->list. */
+ * tokens->list and tokens->ended. */
 int replay_walk(const char *path, struct replay_tokens *tokens, replay_step_fn fn, void *arg);
 
 #endif

@@ -47,6 +47,19 @@ def replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased(old, n
     assert new.call("MGET", "stock", "gone", "paid") == ["40", "500", "1"] and replies[0] == replies[2] == "OK", replies
 
 
+def a_replay_that_sets_a_counter_counts_each_reservation_once(old, new):
+    shared, unconfirmed, txn = token(), token(), token()
+    old.start("--node-id", 1).pipeline("SET stock 100", reserve(shared))
+    file = diverge(old.stop(), new, lambda node: node.pipeline(
+        ("DW.CONFIRM", shared), "EXPIRE stock 9999", "SET reset 100", reserve(unconfirmed, "reset"),
+        "MULTI", "SET gone 1", ("DW.PREPARE", txn, "ACCEPTRISK"), ("DW.COMMIT", txn, "ACCEPTRISK")))
+    erase(new, "gone")
+    await_complete(new)
+    dabbawal("diverged", "replay", file, "--to", new.resp)
+    says(new.ask("DW.CANCEL", shared), "already confirmed")
+    assert new.pipeline("MGET stock reset", ("DW.COMMIT", txn, "ACCEPTRISK")) == [["70", "100"], "OK"]
+
+
 def a_clock_that_went_back_does_not_keep_a_reply(node):
     write = ("DW.ONCE", token(age_s=120), "INCR", "balance")
     node.start().call(*write)
@@ -95,4 +108,4 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
 
 play(an_erased_reservation_is_not_made_again, replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased,
      a_clock_that_went_back_does_not_keep_a_reply, a_restore_to_the_middle_of_an_erasure_has_no_replies,
-     erased_stock_stops_neither_a_restore_nor_a_copy)
+     erased_stock_stops_neither_a_restore_nor_a_copy, a_replay_that_sets_a_counter_counts_each_reservation_once)

@@ -121,10 +121,6 @@ static enum handled cmd_dw_reserve(struct conn *c, const struct cmd *cmd) {
 
 /* The rate limit must not keep a user from ending a reservation. */
 static int parse_end(struct admin_call *call) {
-  if (call->cmd.argc > 2 && (call->cmd.argc > 3 || !cmd_is(&call->cmd, 2, "replayed"))) {
-    conn_error(call->c, "ERR wrong number of arguments for 'dw.confirm' command");
-    return ADMIN_REPLIED;
-  }
   if (parse_id(call)) return ADMIN_REPLIED;
   call->work.source = admission_source(call->c, 0);
   call->work.source.priority = admission_priority(call->e, PRIORITY_CRITICAL);
@@ -141,18 +137,14 @@ static int check_counter(void *arg, struct write_view *v, dw_batch *out) {
   call->key_denied = rc == DW_OK && r.amount && !user_may_key(call->user, PERM_WRITE, r.key.data, r.key.len);
   buf_free(&r.key);
   if (rc != DW_NOT_FOUND) return rc;
-  if (call->cmd.argc > 2) return DW_OK;
   return dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
 }
 
 static int end_reservation(struct admin_call *call) {
-  struct request *k = call->state;
+  const struct request *k = call->state;
   const struct conditional_write check = {check_counter, call}, record = {record_token, call};
   const int rc = call->user ? reservation_write(call->e, &call->write, &k->id, &check, &call->lsn) : DW_OK;
   if (rc || call->key_denied) return rc;
-  if (call->cmd.argc > 2)
-    return reservation_write(call->e, &call->write, &k->id,
-                             &(struct conditional_write){reservation_decide_replayed, &k->id}, &call->lsn);
   return reservation_finish(call->e, &call->write, &k->id,
                             cmd_is(&call->cmd, 0, "dw.confirm") ? RESERVATION_CONFIRMED : RESERVATION_CANCELLED,
                             k->token.source ? &record : NULL, &call->lsn);
@@ -175,7 +167,7 @@ static struct cmd_spec specs[] = {
             "Used by `dabbawal-router` before it repeats a pipeline. Takes up to 1,024 idempotency tokens in the order of their writes, and revokes each unused one that precedes a used one.", OURS),
     COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
             "Reserves an amount from the counter at the key: subtracts the amount and returns the remaining value. The amount is added back after ms milliseconds unless DW.CONFIRM confirms the reservation. The token identifies the reservation. Works only in database 0.", OURS),
-    COMMAND("dw.confirm", -2, WAITS, PERM_WRITE, end_command, NULL, NO_KEY, "dabbawal", "token [REPLAYED]", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter. REPLAYED is for `dabbawal diverged replay`, which has subtracted the amount itself.", OURS),
+    COMMAND("dw.confirm", 2, WAITS, PERM_WRITE, end_command, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter.", OURS),
     COMMAND("dw.cancel", 2, WAITS, PERM_WRITE, end_command, NULL, NO_KEY, "dabbawal", "token", "Cancels a reservation made with DW.RESERVE and adds its amount back to the counter.", OURS),
 };
 /* clang-format on */

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "engine/admission/admission.h"
+#include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 #include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/exec/key_command.h"
@@ -233,15 +234,17 @@ int token_record_use(const struct write_token *t, uint64_t fingerprint, bool res
 }
 
 int token_mark_replayed(struct key_command *e, const struct cmd *cmd) {
+  const bool confirms = cmd_is(cmd, 1, "confirmed");
+  const size_t first = confirms ? 2 : 1;
   long long count = 0;
   dw_token id;
-  if (!e->log || cmd->argc > 1 + REPLAYED_MAX)
+  if (!e->log || cmd->argc > first + REPLAYED_MAX)
     return resp_error(e->reply, "ERR DW.REPLAYED accepts at most %u tokens in one call", REPLAYED_MAX);
-  for (size_t i = 1; i < cmd->argc; i++)
+  for (size_t i = first; i < cmd->argc; i++)
     if (!token_parse(cmd, i, &id)) return resp_error(e->reply, NOT_A_TOKEN);
-  for (size_t i = 1; i < cmd->argc && token_parse(cmd, i, &id); i++) {
+  for (size_t i = first; i < cmd->argc && token_parse(cmd, i, &id); i++) {
     bool added;
-    const int rc = token_record_write_if_unused(e->log, &id, e->out, &added);
+    const int rc = (confirms ? reservation_record_replayed : token_record_write_if_unused)(e->log, &id, e->out, &added);
     if (rc) return rc;
     count += added;
   }
