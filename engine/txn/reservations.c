@@ -366,6 +366,7 @@ static int decide_end(void *arg, struct write_view *v, dw_batch *out) {
   struct counter_deltas notes = {.n = 0};
   int rc = reservation_get(v, a->id->bytes, &r);
   const bool confirms = a->end == RESERVATION_CONFIRMED;
+  if (rc == DW_OK && !r.amount && r.state != RESERVATION_CONFIRMED) rc = DW_NOT_FOUND; /* it was erased */
   if (rc == DW_NOT_FOUND) {
     rc = dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
   } else if (rc == DW_OK && r.state == RESERVATION_HELD && !(confirms && write_view_now_ms(v) >= r.due_ms)) {

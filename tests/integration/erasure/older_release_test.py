@@ -30,16 +30,27 @@ def upgrade(node):
     node.start()
 
 
-def an_upgrade_removes_the_integer_replies_that_an_erasure_has_left(node):
+def an_upgrade_removes_the_integer_replies_that_an_erasure_has_left(node, other):
     write = ("DW.ONCE", token(age_s=120), "INCRBY", "balance", 987)
-    start_older(node)
+    start_older(node, other)
     node.call(*write)
+    pull(node, other)
+    pull(other, node)
     erase(node, "balance")
     await_complete(node)
+    pass_tolerance()
+    dabbawal("link", "pause", node.resp, other.name)
+    dabbawal("link", "pause", other.resp, node.name)
+    node.set("balance", 1)
+    other.set("balance", 2)
+    dabbawal("link", "resume", node.resp, other.name)
+    await_("a later conflict", lambda: node.status()["multi_primary"]["conflicts"])
+    dabbawal("link", "resume", other.resp, node.name)
     assert node.call(*write) == 987
     upgrade(node)
     await_("the reply to go", lambda: "DONE" in str(node.ask(*write)))
     await_complete(node)
+    assert "not erased" not in dabbawal("erasure", "list", node.resp)
 
 
 def a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures(source, puller):

@@ -28,8 +28,8 @@ def an_erased_reservation_is_not_made_again(node):
     for reservation in (confirmed, held):
         says(node.ask(*reserve(reservation)), "DONE")
         assert node.call("DW.OUTCOME", reservation)
-    says(node.ask("DW.CONFIRM", held), "cancelled")
-    assert node.pipeline(("DW.CONFIRM", confirmed), ("DW.CANCEL", held), "GET stock") == ["OK", "OK", "500"]
+    says(node.ask("DW.CONFIRM", held), "does not exist")
+    assert node.pipeline(("DW.CONFIRM", confirmed), "GET stock") == ["OK", "500"]
 
 
 def replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased(old, new):
