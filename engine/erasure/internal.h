@@ -70,6 +70,7 @@ struct erasure_summary {
   uint64_t total, open, last_ms;
   dw_lsn changed_lsn, cleaned_lsn; /* the highest ones of all records */
   struct hash128 last_id; /* of the erasure that was recorded at last_ms; all zero if an older release wrote this */
+  bool without_integers;  /* the last cleaning removed integer replies too; a release that keeps them drops this */
 };
 int erasure_summary_get(const struct keyspace *, struct erasure_summary *); /* all zero if there is no erasure */
 int erasure_summary_put(dw_batch *out, const struct erasure_summary *);

@@ -1,6 +1,7 @@
 /* The background job. Every node purges its own files; the primary also advances the erasures' records. */
 #include <stdlib.h>
 
+#include "engine/collections/records.h"
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
@@ -191,6 +192,19 @@ static int decide_reopen(void *id, struct write_view *v, dw_batch *out) {
   return erasure_put(v, out, &r, false);
 }
 
+/* The files can still hold a token that has expired. */
+static int may_have_expired_reply(dw_snapshot *snapshot, bool *may) {
+  const struct keyspace k = {.snapshot = snapshot};
+  const struct slice key = {(const uint8_t *)CLUSTER_TOKENS_KEY, strlen(CLUSTER_TOKENS_KEY)};
+  struct erasure_summary s;
+  struct buf floor = {0};
+  int rc = erasure_summary_get(&k, &s);
+  if (rc == DW_OK && !s.without_integers) rc = keyspace_get(&k, NS_CLUSTER, key, &(struct value_head){0}, &floor);
+  *may = floor.len != 0;
+  buf_free(&floor);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
 /* A primary of an earlier release has left integer replies. Repeating the last erasure removes those of all. */
 static int reopen_if_replies_remain(dw_engine *e) {
   struct erasure_set all = {0};
@@ -206,6 +220,7 @@ static int reopen_if_replies_remain(dw_engine *e) {
     if (r->stage >= ERASURE_CLEANED && (!last || r->recorded_lsn > last->recorded_lsn)) last = r;
   }
   if (last) rc = cleanup_find_missed_reply(snapshot, last, &found);
+  if (rc == DW_OK && last && !found) rc = may_have_expired_reply(snapshot, &found);
   dw_snapshot_destroy(snapshot);
   if (found) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_reopen, &last->id}, NULL);
   if (rc == DW_OK) erasures_of(e)->checked_epoch = epoch;

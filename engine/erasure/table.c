@@ -1,9 +1,7 @@
 /* The records in NS_ERASURES.
  *
- *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64 [last_id:16]
- *   "n" cluster -> the roster (nodes.c)
- *   "o" id -> an open erasure
- *   "c" id -> a closed one */
+ *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64 [last_id:16
+ * [without_integers:u8]] "n" cluster -> the roster (nodes.c) "o" id -> an open erasure "c" id -> a closed one */
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
@@ -25,6 +23,7 @@ static int decode_summary(void *arg, const char *val, size_t n) {
                                 .changed_lsn = get_u64(p + 24),
                                 .cleaned_lsn = get_u64(p + 32)};
   if (n >= SUMMARY_BYTES + sizeof s->last_id) memcpy(&s->last_id, val + SUMMARY_BYTES, sizeof s->last_id);
+  s->without_integers = n > SUMMARY_BYTES + sizeof s->last_id && val[SUMMARY_BYTES + sizeof s->last_id];
   memcpy(s->secret, val, sizeof s->secret);
   return DW_OK;
 }
@@ -48,7 +47,8 @@ int erasure_summary_applied(dw_engine *e, struct erasure_summary *s) {
 
 int erasure_summary_put(dw_batch *out, const struct erasure_summary *s) {
   const uint64_t numbers[] = {s->total, s->open, s->last_ms, s->changed_lsn, s->cleaned_lsn};
-  uint8_t value[SUMMARY_BYTES + sizeof s->last_id];
+  uint8_t value[SUMMARY_BYTES + sizeof s->last_id + 1];
+  value[sizeof value - 1] = s->without_integers;
   memcpy(value + SUMMARY_BYTES, &s->last_id, sizeof s->last_id);
   memcpy(value, s->secret, sizeof s->secret);
   for (size_t i = 0; i < 5; i++) put_u64(value + CIPHER_KEY_BYTES + 8 * i, numbers[i]);
@@ -100,6 +100,7 @@ int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool clo
   }
   recent_erasures_note(v, s.changed_lsn, is_new || (r->widened && r->stage == ERASURE_RECEIVED) ? &r->id : NULL);
   s.changed_lsn = r->changed_lsn = write_view_lsn(v);
+  s.without_integers |= r->cleaned_lsn > s.cleaned_lsn;
   s.cleaned_lsn = greatest(s.cleaned_lsn, r->cleaned_lsn);
   if (!r->remote) memcpy(s.secret, r->secret, sizeof s.secret);
   rc = batch_put_in(out, NS_ERASURES, key_of(&r->id, closed, key).data, KEY_BYTES, value, erasure_encode(r, value));

@@ -1,6 +1,7 @@
 """Tests erasures with links and archives that release 9fddb84 has written.   usage: older_release_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: seconds=20
 
+import pathlib
 import shutil
 import sys
 
@@ -53,6 +54,26 @@ def an_upgrade_removes_the_integer_replies_that_an_erasure_has_left(node, other)
     assert "not erased" not in dabbawal("erasure", "list", node.resp)
 
 
+def an_upgrade_removes_expired_integer_replies_from_the_files(node):
+    def files_have_reply():
+        return any(balance.to_bytes(7, "little") in path.read_bytes() for path in pathlib.Path(node.dir).rglob("*.sst"))
+
+    balance, used = 0x1A2B3C4D5E6F71, token(age_s=120)
+    start_older(node)
+    node.call("DW.ONCE", used, "INCRBY", "balance", balance)
+    erase(node, "balance")
+    await_complete(node)
+    node.stop().env = faked_clock(FAKETIME="+3d")
+    node.start()
+    await_("the token to expire", lambda: node.set("tick", 1) and "STALE" in str(node.ask("DW.OUTCOME", used)))  # it needs a commit
+    before = erasures(node)[0]["purged_ms"]
+    upgrade(node)
+    await_("the erasure to reopen", lambda: erasures(node)[0]["purged_ms"] != before)
+    await_complete(node)
+    node.stop()
+    assert not files_have_reply()
+
+
 def a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures(source, puller):
     start_older(source, puller)
     write_linked_keys(puller)
@@ -102,7 +123,7 @@ def a_record_without_epoch_hashes_spares_the_writes_of_a_copy_with_a_slow_clock(
 
 with Processes("release") as building:
     if older_programs := build_release(SOURCE, "9fddb84", building.dir):
-        play(an_upgrade_removes_the_integer_replies_that_an_erasure_has_left,
+        play(an_upgrade_removes_the_integer_replies_that_an_erasure_has_left, an_upgrade_removes_expired_integer_replies_from_the_files,
              a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures,
              an_erasure_that_was_withheld_until_the_upgrade_spares_the_puller,
              a_record_without_epoch_hashes_spares_the_writes_of_a_copy_with_a_slow_clock)
