@@ -1,7 +1,10 @@
 /* The records in NS_ERASURES.
  *
- *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64 [last_id:16
- * [without_integers:u8]] "n" cluster -> the roster (nodes.c) "o" id -> an open erasure "c" id -> a closed one */
+ *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64
+ *             [last_id:16 [without_integers:u8]]
+ *   "n" cluster -> the roster (nodes.c)
+ *   "o" id -> an open erasure
+ *   "c" id -> a closed one */
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
