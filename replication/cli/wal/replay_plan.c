@@ -80,7 +80,8 @@ static int decide(struct replay_plan *x, const struct replay_entry *op, size_t n
   }
   while (value && !op[n - 1].stands) n--;
   const struct slice key = {x->keys.data + op->key, op->klen};
-  const bool may_count = value && op->may_count && op[n - 1].is_number;
+  /* A client may have repeated a held reservation on the new primary. */
+  const bool may_count = value && (op->may_count || held) && op[n - 1].is_number;
   x->outcome[op[n - 1].ordinal] =
       value ? (struct replay_outcome){.what = REPLAY_AS_IT_IS, .held = (int64_t)held, .may_count = may_count}
             : (struct replay_outcome){.what = REPLAY_ADDED, .sum = (int64_t)sum};

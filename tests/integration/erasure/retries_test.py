@@ -60,6 +60,16 @@ def a_replay_that_sets_a_counter_counts_each_reservation_once(old, new):
     assert new.pipeline("MGET stock reset", ("DW.COMMIT", txn, "ACCEPTRISK")) == [["70", "100"], "OK"]
 
 
+def a_replay_does_not_return_what_a_retry_has_reserved(old, new):
+    retried = token()
+    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", "SET stock 100")
+    file = diverge(old.stop(), new, lambda node: node.pipeline("SET stock 100", reserve(retried)))
+    new.pipeline(reserve(retried), ("DW.CONFIRM", retried))
+    said = dabbawal("diverged", "replay", file, "--to", new.resp)
+    assert new.call("GET", "stock") == "70", said
+    says(said, "1 counters were skipped")
+
+
 def a_clock_that_went_back_does_not_keep_a_reply(node):
     write = ("DW.ONCE", token(age_s=120), "INCR", "balance")
     node.start().call(*write)
@@ -108,4 +118,5 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
 
 play(an_erased_reservation_is_not_made_again, replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased,
      a_clock_that_went_back_does_not_keep_a_reply, a_restore_to_the_middle_of_an_erasure_has_no_replies,
-     erased_stock_stops_neither_a_restore_nor_a_copy, a_replay_that_sets_a_counter_counts_each_reservation_once)
+     erased_stock_stops_neither_a_restore_nor_a_copy, a_replay_that_sets_a_counter_counts_each_reservation_once,
+     a_replay_does_not_return_what_a_retry_has_reserved)
