@@ -335,7 +335,7 @@ int cleanup_delete_older(struct cleanup *c) {
   return run_pass(c, delete_older);
 }
 
-static int delete_unlinked_records(struct cleanup *c) {
+static int delete_other_records(struct cleanup *c) {
   static const struct {
     uint8_t ns;
     erasure_visit_fn visit;
@@ -351,15 +351,6 @@ static int delete_unlinked_records(struct cleanup *c) {
     rc = cleanup_scan(c, (struct slice){0}, kinds[i].visit);
   }
   for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = disguise_hints(c, database_ns(db));
-  return rc;
-}
-
-int cleanup_unlinked_records(struct cleanup *c) {
-  return run_pass(c, delete_unlinked_records);
-}
-
-static int delete_other_records(struct cleanup *c) {
-  const int rc = delete_unlinked_records(c);
   return rc ? rc : linked_clean(c);
 }
 

@@ -97,6 +97,7 @@ struct cleanup {
   const dw_write_options *options;
   struct erasure_set *set;
   bool restoring;             /* nothing is worth waiting for */
+  bool offline;               /* no link will remove anything later */
   struct later_writes *later; /* set if `restoring` */
   uint64_t kept;              /* the number of keys that stay because of those */
   uint64_t now_ms;
@@ -123,7 +124,6 @@ int cleanup_decide_delete(struct cleanup *, struct write_view *, dw_batch *out, 
  */
 int cleanup_delete_older(struct cleanup *);
 int cleanup_other_records(struct cleanup *);
-int cleanup_unlinked_records(struct cleanup *); /* the part of that which need not wait for linked clusters */
 /* Looks for a token that still has a reply from before the erasure. */
 int cleanup_find_missed_reply(dw_snapshot *, struct erasure *, bool *found);
 

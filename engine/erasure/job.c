@@ -345,17 +345,31 @@ static int add_concurrent(dw_engine *e, struct concurrent_erasures *concurrent, 
   return rc || first_ms == UINT64_MAX ? rc : concurrent->read_log(concurrent->arg, first_ms, w);
 }
 
-/* The restored data may be from the middle of an erasure. The node finishes that, but it may never be started. */
-static int clean_unfinished(dw_engine *e) {
+/* Loads the open erasures that have not passed the stage. */
+static int load_up_to(dw_engine *e, enum erasure_stage stage, struct erasure_set *out) {
   struct erasure_set open = {0};
   dw_snapshot *snapshot = NULL;
-  int rc = reopen_if_replies_remain(e);
-  if (rc == DW_OK) rc = dw_snapshot_create(e, NULL, &snapshot);
+  int rc = dw_snapshot_create(e, &(dw_read_options){.consistency = DW_STRONG}, &snapshot);
   if (rc == DW_OK) rc = erasure_load(snapshot, false, &open);
   dw_snapshot_destroy(snapshot);
-  if (rc == DW_OK && erasure_set_count(&open))
-    rc = cleanup_unlinked_records(&(struct cleanup){.e = e, .set = &open, .now_ms = UINT64_MAX});
+  out->bytes.len = 0;
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&open); i++)
+    if (erasure_set_at(&open, i)->stage <= stage) rc = erasure_set_add(out, erasure_set_at(&open, i));
   buf_free(&open.bytes);
+  return rc;
+}
+
+/* The restored data may be from the middle of an erasure, and the node may never be started. The erasure stays open, so
+ * a node that is started cleans again once the linked clusters have deleted the keys. */
+static int clean_unfinished(dw_engine *e) {
+  struct erasure_set set = {0};
+  struct cleanup c = {.e = e, .set = &set, .offline = true, .now_ms = UINT64_MAX};
+  int rc = reopen_if_replies_remain(e);
+  if (rc == DW_OK) rc = load_up_to(e, ERASURE_RECEIVED, &set);
+  if (rc == DW_OK) rc = carry_out(&c, ERASURE_DELETE);
+  if (rc == DW_OK) rc = load_up_to(e, ERASURE_DELETED, &set);
+  if (rc == DW_OK && erasure_set_count(&set)) rc = cleanup_other_records(&c);
+  buf_free(&set.bytes);
   return rc;
 }
 
@@ -363,7 +377,7 @@ int erasures_reapply(dw_engine *e, const struct erasure_set *later, struct concu
                      uint64_t *applied, uint64_t *keys) {
   struct erasure_set set = {0};
   struct later_writes writes = {.erasures = &set, .tag = engine_value_tag(e)};
-  struct cleanup c = {.e = e, .set = &set, .restoring = true, .later = &writes};
+  struct cleanup c = {.e = e, .set = &set, .restoring = true, .offline = true, .later = &writes};
   int rc = clean_unfinished(e);
   if (rc == DW_OK) rc = find_missing(e, later, &set);
   if (rc == DW_OK && concurrent) rc = add_concurrent(e, concurrent, &writes);

@@ -393,13 +393,21 @@ int linked_delete_older_of_others(struct cleanup *c) {
   return cleanup_scan(c, (struct slice){0}, visit_record);
 }
 
-static bool has_older_loser(const struct loaded *l) {
+static struct merge_entry *find_older_loser(const struct loaded *l) {
   const struct merge_record *record = &l->m->record;
-  for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
+  for (struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
     if (e->kind == MERGE_VALUE && e != merge_winner(record, &l->rule) &&
         hybrid_time_ms(e->time) < l->erasure->requested_ms && took_part(&l->m->state, l->erasure, e->origin.cluster))
-      return true;
-  return false;
+      return e;
+  return NULL;
+}
+
+static int drop_older_losers(struct write_view *v, dw_batch *out, const struct loaded *l) {
+  const struct merge_writer writer = merge_writer_of(l->m, v);
+  for (struct merge_entry *e; (e = find_older_loser(l));) merge_entry_drop_version(e);
+  int rc = merge_touch(&l->m->record, &writer);
+  if (rc == DW_OK) rc = merge_key_store(l->m, out, &l->m->record);
+  return rc ? rc : merge_save_mark(l->m, v, out);
 }
 
 /* Every cluster has deleted the keys by now, so their tombstones need not wait for the garbage collection. */
@@ -413,8 +421,9 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
   }
   const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
   if (!l.shown.exists && older) return drop_record(l.m, out);
-  if (!c->restoring && has_older_loser(&l))
-    cleanup_postpone(c, l.erasure->recorded_lsn, "all linked clusters to see a newer value of an erased key");
+  if (!find_older_loser(&l)) return DW_OK;
+  if (c->offline) return drop_older_losers(v, out, &l);
+  cleanup_postpone(c, l.erasure->recorded_lsn, "all linked clusters to see a newer value of an erased key");
   return DW_OK;
 }
 

@@ -48,6 +48,7 @@ struct restore_dir {
   struct wal_block *group[GROUP_BLOCKS];
   size_t group_n, group_bytes;
   bool finished, resumable;
+  bool has_erased; /* the store has records of erasures, which the archive may not have stored yet */
 };
 
 struct path {
@@ -243,6 +244,7 @@ static int open_store(struct restore_dir *r, bool must_exist, struct store **out
   if (rc) return rc;
   rc = format_key_find(*out, block_features_known());
   if (rc == DW_OK) rc = (*out)->ops->marker(*out, true, &r->stored);
+  r->has_erased = (*out)->features & BLOCK_FEATURE_ERASURE;
   if (rc) (*out)->ops->close(*out);
   store_marker_at_genesis(&r->stored, &r->node.cluster_id);
   return rc;
@@ -476,9 +478,10 @@ static void keep_unapplied(dw_engine *e, struct buf *names) {
   names->len = kept * sizeof *all;
 }
 
-static bool has_erasures(const struct restore_dir_end *end) {
-  return end->erasures &&
-         (erasure_set_count(end->erasures) || (end->concurrent && erasure_set_count(&end->concurrent->set)));
+static bool has_erasures(const struct restore_dir *r, const struct restore_dir_end *end) {
+  return end->erasures && !end->no_commits &&
+         (r->has_erased || erasure_set_count(end->erasures) ||
+          (end->concurrent && erasure_set_count(&end->concurrent->set)));
 }
 
 static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
@@ -490,7 +493,7 @@ static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = node_file_save(r->env, r->work, &r->node);
   if (rc == DW_OK) rc = write_empty_known_file(r);
   end->pos = r->stored;
-  if (rc == DW_OK && has_erasures(end) && r->stored.lsn) rc = apply_erasures(r, end);
+  if (rc == DW_OK && has_erasures(r, end) && r->stored.lsn) rc = apply_erasures(r, end);
   if (rc == DW_OK) rc = open_log(r, 256u << 10);
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, end->rejoin ? DW_FOLLOWER : DW_PRIMARY, &e);
