@@ -96,7 +96,7 @@ enum cmd_permissions {
   EVERY_KEY = 1 << 11,       /* the permission is needed on the pattern `*` */
   SOURCE_READ = 1 << 12,     /* the first key is only read */
   TARGET_WRITTEN = 1 << 13,  /* the second key is only written */
-  GET_READS = 1 << 14,       /* with the GET option, the key is also read */
+  GET_READS = 1 << 14,       /* with GET or IFEQ, the key is also read */
   STORES_RESULT = 1 << 23,   /* the first key is only written, and the others are only read */
   SORT_PATTERNS = 1 << 24,   /* with a BY or GET pattern, every key may be read */
   ON_CHANNEL = 1 << 15,      /* the first argument is a channel */

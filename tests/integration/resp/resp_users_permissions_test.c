@@ -91,13 +91,17 @@ END_TEST
 /* ---- keys ------------------------------------------------------------------------------------------ */
 
 START_TEST(test_each_key_of_a_command_needs_its_pattern) {
-  static const char *const refused[] = {"GET w:1",          "SET r:1 x",           "MGET a:1 w:1",
-                                        "MSET a:1 x r:1 x", "DEL a:1 r:1",         "SET w:1 x GET",
-                                        "INCR w:1",         "GETDEL r:1",          "COPY w:1 a:1",
-                                        "COPY a:1 r:1",     "RENAME r:1 a:1",      "RENAME w:1 a:1",
-                                        "RENAME a:1 r:1",   "MOVE w:1 1",          "WATCH a:1 w:1",
-                                        "EXISTS w:1",       "OBJECT ENCODING w:1", "MEMORY USAGE w:1",
-                                        "SETBIT w:1 0 1",   "BITOP OR r:1 a:1",    "BITOP OR a:1 r:1 w:1",
+  static const char *const refused[] = {"GET w:1",          "SET r:1 x",
+                                        "MGET a:1 w:1",     "MSET a:1 x r:1 x",
+                                        "DEL a:1 r:1",      "SET w:1 x GET",
+                                        "SET w:1 x IFEQ y", "INCR w:1",
+                                        "GETDEL r:1",       "COPY w:1 a:1",
+                                        "COPY a:1 r:1",     "RENAME r:1 a:1",
+                                        "RENAME w:1 a:1",   "RENAME a:1 r:1",
+                                        "MOVE w:1 1",       "WATCH a:1 w:1",
+                                        "EXISTS w:1",       "OBJECT ENCODING w:1",
+                                        "MEMORY USAGE w:1", "SETBIT w:1 0 1",
+                                        "BITOP OR r:1 a:1", "BITOP OR a:1 r:1 w:1",
                                         "LCS a:1 w:1"};
   const int app = user("app", PATTERNS);
   ANSWERS(fd, OK, "MSET a:1 1 r:1 2 w:1 3");

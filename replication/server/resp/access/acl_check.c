@@ -59,7 +59,7 @@ static enum denial check_keys(const struct user_record *u, const struct cmd *cmd
     if (asks & SOURCE_READ && i == 1) needs = PERM_READ;
     if (asks & TARGET_WRITTEN && i != keys.first) needs = PERM_WRITE;
     if (asks & STORES_RESULT) needs = i == keys.first ? PERM_WRITE : PERM_READ;
-    if (asks & GET_READS && cmd->argc > 3 && value_options(cmd, true).get) needs |= PERM_READ;
+    if (asks & GET_READS && cmd->argc > 3 && value_options(cmd, true).reads_value) needs |= PERM_READ;
     if (!user_may_key(u, needs, cmd->argv[i], cmd->argl[i])) return ACL_DENIED_KEY;
   }
   return ACL_ALLOWED;

@@ -146,7 +146,7 @@ void key_flags_reply(struct buf *out, enum resp_proto proto, const struct cmd_sp
                      bool first_key) {
   const struct subcommand *sub = subcommand_of(cmd, spec);
   const char *flags = flags_of(spec, sub, !first_key && flags_of(spec, sub, true));
-  if (spec->rights & GET_READS) flags = value_options(cmd, true).get ? READS_AND_UPDATES : "OW update";
+  if (spec->rights & GET_READS) flags = value_options(cmd, true).reads_value ? READS_AND_UPDATES : "OW update";
   if (cmd_is(cmd, 0, "bitfield")) flags = READS_AND_UPDATES;
   reply_flags(out, proto, flags);
 }

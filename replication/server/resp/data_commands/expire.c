@@ -48,6 +48,8 @@ struct value_options value_options(const struct cmd *cmd, bool of_set) {
       o.xx = true;
     else if (of_set && cmd_is(cmd, i, "GET"))
       o.get = true;
+    else if (of_set && cmd_is(cmd, i, "IFEQ") && !o.if_equal && i + 1 < cmd->argc)
+      o.if_equal = ++i;
     else if (of_set && cmd_is(cmd, i, "KEEPTTL"))
       o.keep_ttl = true;
     else if (!of_set && cmd_is(cmd, i, "PERSIST"))
@@ -55,7 +57,8 @@ struct value_options value_options(const struct cmd *cmd, bool of_set) {
     else
       o.syntax_error = true;
   }
-  o.syntax_error |= (o.nx && o.xx) || (o.expiry_arg.at && (o.keep_ttl || o.persist));
+  o.reads_value = o.get || o.if_equal;
+  o.syntax_error |= o.nx + o.xx + (o.if_equal != 0) > 1 || (o.expiry_arg.at && (o.keep_ttl || o.persist));
   return o;
 }
 

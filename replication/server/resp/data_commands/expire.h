@@ -20,6 +20,8 @@ int expiry_arg_error(struct buf *reply, const struct cmd *, struct expiry_arg);
 struct value_options {
   bool syntax_error; /* the options have a syntax error */
   bool nx, xx, get, keep_ttl, persist;
+  bool reads_value; /* GET or IFEQ */
+  size_t if_equal;  /* the argument index of the value that IFEQ requires, or 0 */
   struct expiry_arg expiry_arg;
 };
 struct value_options value_options(const struct cmd *, bool of_set); /* of_set: SET; otherwise GETEX */

@@ -21,10 +21,13 @@ static int set_as(struct key_command *e, const struct cmd *cmd, size_t val, cons
   size_t old_n = 0;
   const uint64_t deadline_ms = o->expiry_arg.at ? expiry_arg_time(cmd, o->expiry_arg, key_command_now_ms(e)) : 0;
   if (o->expiry_arg.at && !deadline_ms) return expiry_arg_error(e->reply, cmd, o->expiry_arg);
-  int rc = o->get                          ? key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n)
+  int rc = o->reads_value                  ? key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n)
            : o->nx || o->xx || o->keep_ttl ? key_exists(e, cmd->argv[1], cmd->argl[1])
                                            : DW_NOT_FOUND;
-  const bool found = rc == DW_OK, skip = (o->nx && found) || (o->xx && !found);
+  const bool found = rc == DW_OK;
+  const struct slice required = {cmd->argv[o->if_equal], cmd->argl[o->if_equal]};
+  const bool differs = o->if_equal && !(found && slice_equal((struct slice){old, old_n}, required));
+  const bool skip = (o->nx && found) || (o->xx && !found) || differs;
   if (rc && rc != DW_NOT_FOUND) return rc;
   rc = o->get ? key_reply_value(e, rc, old, old_n) : skip ? resp_nil(e->reply, e->proto) : resp_simple(e->reply, "OK");
   if (rc || skip) return rc;
@@ -159,8 +162,8 @@ static int incrbyfloat(struct key_command *e, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("set", -3, CMD_WRITES, PERM_WRITE | GET_READS, cmd_set, set, ONE_KEY, "string",
-            "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
-            "Sets the value of a key. NX writes only if the key does not exist, and XX only if it does. GET returns the previous value. EX, PX, EXAT and PXAT set an expiry time, and KEEPTTL keeps the current one; otherwise the key does not expire.", SAME),
+            "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+            "Sets the value of a key. NX writes only if the key does not exist, XX only if it does, and IFEQ only if it has that value. GET returns the previous value. EX, PX, EXAT and PXAT set an expiry time, and KEEPTTL keeps the current one; otherwise the key does not expire.", SAME),
     COMMAND("setex", 4, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, cmd_setex, setex, ONE_KEY, "string", "key seconds value", "Sets the value of a key and makes the key expire after the given number of seconds.", SAME),
     COMMAND("psetex", 4, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, cmd_psetex, psetex, ONE_KEY, "string", "key milliseconds value", "Sets the value of a key and makes the key expire after the given number of milliseconds.", SAME),
     COMMAND("setnx", 3, CMD_WRITES, PERM_WRITE, run_write_command, setnx, ONE_KEY, "string", "key value", "Sets the value of a key only if the key does not exist.", SAME),

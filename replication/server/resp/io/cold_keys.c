@@ -86,7 +86,7 @@ static bool reads_its_keys(const struct cmd *cmd, const struct cmd_spec *spec) {
   if (spec->fn != cmd_set) return spec->fn != cmd_mset && spec->fn != cmd_setex && spec->fn != cmd_psetex;
   if (cmd->argc == 3) return false;
   const struct value_options o = value_options(cmd, true);
-  return o.nx || o.xx || o.get || o.keep_ttl;
+  return o.nx || o.xx || o.reads_value || o.keep_ttl;
 }
 
 static void collect_command(struct collector *k, const struct cmd *cmd, const struct cmd_spec *spec) {

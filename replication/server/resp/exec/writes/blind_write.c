@@ -24,7 +24,7 @@ enum handled cmd_set(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc == 3) return write_pairs(c, cmd, 1);
   const struct value_options o = value_options(cmd, true);
   if (!o.syntax_error)
-    return o.nx || o.xx || o.get || o.keep_ttl ? run_write_command(c, cmd) : set_until(c, cmd, 2, o.expiry_arg);
+    return o.nx || o.xx || o.reads_value || o.keep_ttl ? run_write_command(c, cmd) : set_until(c, cmd, 2, o.expiry_arg);
   return conn_error(c, "ERR syntax error");
 }
 
