@@ -15,7 +15,7 @@ from processes import await_
 def relay_to(node, before, action, unknown=b""):
     """Yields an address for the node. The action runs when a client first sends `before`, and ends before the node gets that.
 
-    The node seems to lack the command `unknown`, as an older release does."""
+    The node seems to lack the command or option with which `unknown` ends, as an older release does."""
     first = threading.Lock()
 
     class Relay(socketserver.BaseRequestHandler):
@@ -24,7 +24,7 @@ def relay_to(node, before, action, unknown=b""):
                 while data := (ready := select.select([self.request, server], [], [])[0][0]).recv(1 << 16):
                     if before in data and first.acquire(blocking=False):
                         action()
-                    (self.request if ready is server else server).sendall(data.replace(unknown, b"X" * len(unknown)))
+                    (self.request if ready is server else server).sendall(data.replace(unknown, unknown and unknown[:-1] + b"_"))
 
     with socketserver.ThreadingTCPServer((HOST, 0), Relay) as relay:
         threading.Thread(target=relay.serve_forever).start()

@@ -25,8 +25,8 @@
  * value: the old primary's expiry and eviction deletes are skipped, and so is a put that has expired by the new
  * primary's clock.
  *
- * The GET and the write are not atomic, so another client's write between them is overwritten. To be safe, check
- * with --dry-run first and stop other writers. */
+ * A counter that another client changes between the GET and the write keeps that change. Other values are replaced,
+ * as if the client had written them before the replay. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -62,9 +62,7 @@ struct question {
   enum asked {
     ASKED_NAME,
     ASKED_CONFIRMED,
-    ASKED_RECORD,
     ASKED_TO_CONFIRM,
-    ASKED_RECORD_CONFIRMED,
     ASKED_TIME,
     ASKED_WAS_MISSING,
     ASKED_WAS_FINISHED,
@@ -89,8 +87,7 @@ struct replay {
   struct resp_client *client;
   struct replay_tokens *names;
   bool began_writing;
-  bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
-  uint8_t ns;         /* namespace of the selected database */
+  uint8_t ns; /* namespace of the selected database */
   struct question questions[7 * GROUP_OPS + 1];
   struct buf command;
   struct group_op op[GROUP_OPS];
@@ -101,6 +98,7 @@ struct replay {
 };
 
 static void report_token(struct replay_token *one, const struct resp_reader *reply) {
+  if (one->known) return;
   one->known = reply->kind == ':' || reply->kind == '+';
   if (reply->kind == ':')
     printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
@@ -131,8 +129,8 @@ static bool is_older_release(const struct resp_reader *reply) {
 }
 
 static bool is_not_held(const struct resp_reader *reply) {
-  return resp_reader_begins(reply, "CONFLICT ") || resp_reader_begins(reply, "ERR DW_NOT_FOUND") ||
-         is_older_release(reply);
+  const int rc = error_reply_parse(reply->text.data, reply->text.len).rc;
+  return rc == DW_CONFLICT || rc == DW_NOT_FOUND || is_older_release(reply);
 }
 
 /* The erasure has also deleted what the replay had written to the key before. */
@@ -163,6 +161,33 @@ static bool report_changed_plan(struct replay *r, const struct group_op *op) {
   return true;
 }
 
+/* An older release does not know IFEQ, and replies with an error. */
+static bool report_changed_key(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
+  const bool refused = op->seen_len && reply->kind == '-' && resp_reader_begins(reply, "ERR ");
+  if (!op->if_unchanged || (reply->kind != '_' && !refused)) return false;
+  op->done++;
+  r->report.left++;
+  r->report.contested += !r->report.options->only_missing;
+  printf("put ");
+  replay_print_key(&r->report, op);
+  if (refused)
+    printf(": skipped, the primary has refused SET with IFEQ: %.*s", (int)reply->text.len,
+           (const char *)reply->text.data);
+  else
+    printf(": skipped, another client has just changed it");
+  if (op->may_count) printf("; the file has %.*s", (int)op->vlen, (const char *)r->report.bytes.data + op->val);
+  putchar('\n');
+  return true;
+}
+
+static int take_value(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
+  replay_report_string(&r->report, op, reply->kind != '_', reply);
+  if (!op->if_unchanged || reply->kind == '_') return DW_OK;
+  op->seen = r->report.bytes.len;
+  op->seen_len = (uint32_t)reply->text.len;
+  return buf_append(&r->report.bytes, reply->text.data, reply->text.len);
+}
+
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
   if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
@@ -170,17 +195,12 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) && note_refusal(r, q->op, reply)) return DW_OK;
   if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
     return DW_OK; /* an older release without key expiry */
-  if (reply->kind == '-' && (q->what == ASKED_CONFIRMED || q->what == ASKED_RECORD) && is_older_release(reply)) {
-    r->named += q->what == ASKED_CONFIRMED;
-    r->older_release = true;
+  if (reply->kind == '-' && q->what == ASKED_CONFIRMED && is_older_release(reply)) {
+    r->named++; /* replay_run_open refuses to write this file to it */
     return DW_OK;
   }
+  if (q->what == ASKED_WRITE && report_changed_key(r, q->op, reply)) return DW_OK;
   if (reply->kind == '-' && q->what == ASKED_TO_CONFIRM && is_not_held(reply)) return DW_OK;
-  if (reply->kind == '-' && q->what == ASKED_RECORD_CONFIRMED && resp_reader_begins(reply, "ERR ") &&
-      !resp_reader_begins(reply, "ERR DW_")) {
-    r->older_release = true; /* it takes CONFIRMED for a malformed token */
-    return DW_OK;
-  }
   if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
     const struct lost_collection *l = q->op->collection;
     r->report.incomplete += l && !l->skipped && !q->op->rejected;
@@ -211,7 +231,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   case ASKED_WAS_MISSING: q->op->was_missing = reply->kind == ':'; break;
   case ASKED_WAS_FINISHED: r->finished_earlier += q->op->was_finished = reply->kind == ':'; break;
   case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
-  case ASKED_VALUE: replay_report_string(&r->report, q->op, reply->kind != '_', reply); break;
+  case ASKED_VALUE: return take_value(r, q->op, reply);
   case ASKED_TYPE: replay_report_collection(&r->report, q->op, reply); break;
   case ASKED_WRITE_THAT_MAY_FAIL:
   case ASKED_WRITE:
@@ -220,8 +240,6 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     q->op->done++;
     break;
   case ASKED_TO_CONFIRM:
-  case ASKED_RECORD_CONFIRMED:
-  case ASKED_RECORD:
   case ASKED_ELSE: break;
   }
   return DW_OK;
@@ -354,9 +372,17 @@ static int write_again(struct replay *r, struct group_op *op) {
   char until[24];
   snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
   const char *name = op->adds ? "INCRBY" : op->type == OP_PUT ? "SET" : "DEL";
-  const void *argv[] = {name, r->report.bytes.data + op->key, r->report.bytes.data + op->val, "PXAT", until};
-  const size_t argl[] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
-  const size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
+  const uint8_t *bytes = r->report.bytes.data;
+  const void *argv[7] = {name, bytes + op->key, bytes + op->val, "PXAT", until};
+  size_t argl[7] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
+  size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
+  if (op->if_unchanged) {
+    argv[argc] = op->seen_len ? "IFEQ" : "NX";
+    argl[argc] = strlen(argv[argc]);
+    argv[argc + 1] = bytes + op->seen;
+    argl[argc + 1] = op->seen_len;
+    argc += op->seen_len ? 2 : 1;
+  }
   int rc = select_database(r, op->ns);
   if (rc == DW_OK) rc = ask_to_write(r, op, op->adds, argc, argv, argl);
   if (rc || !op->adds || !op->deadline_ms || op->there) return rc;
@@ -407,14 +433,15 @@ static int drop_erased(struct replay *r) {
 struct token_group {
   dw_token at[TOKENS_MAX];
   size_t count;
+  bool confirmed; /* they are reservations */
 };
 
 /* Records the tokens as used, and empties the group. */
 static int record(struct replay *r, struct token_group *tokens) {
-  const void *argv[1 + TOKENS_MAX] = {"DW.REPLAYED"};
-  size_t argl[1 + TOKENS_MAX] = {strlen(argv[0])};
-  for (size_t i = 0; i < tokens->count; i++) argv[1 + i] = tokens->at[i].bytes, argl[1 + i] = TOKEN_BYTES;
-  const int rc = tokens->count ? ask(r, (struct question){.what = ASKED_RECORD}, 1 + tokens->count, argv, argl) : DW_OK;
+  const void *argv[2 + TOKENS_MAX] = {"DW.REPLAYED", "CONFIRMED"};
+  size_t argl[2 + TOKENS_MAX] = {strlen(argv[0]), strlen(argv[1])}, argc = tokens->confirmed ? 2 : 1;
+  for (size_t i = 0; i < tokens->count; i++) argv[argc] = tokens->at[i].bytes, argl[argc++] = TOKEN_BYTES;
+  const int rc = tokens->count ? ask(r, (struct question){.what = ASKED_ELSE}, argc, argv, argl) : DW_OK;
   tokens->count = 0;
   return rc ? rc : await(r);
 }
@@ -490,6 +517,7 @@ static int confirm_held(struct replay *r) {
 
 static int ask_names(struct replay *r) {
   int rc = DW_OK;
+  r->named = 0;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
     const void *argv[] = {"DW.BOOKED", one->token, "CONFIRMED"};
@@ -501,17 +529,13 @@ static int ask_names(struct replay *r) {
   return rc;
 }
 
-static int record_tokens(struct replay *r) {
-  struct token_group tokens = {0};
+static int record_tokens(struct replay *r, bool confirmed) {
+  struct token_group tokens = {.confirmed = confirmed};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
-    if (!one->known && !one->confirms) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
-    if (!one->known && one->confirms)
-      rc = ask(r, (struct question){.what = ASKED_RECORD_CONFIRMED}, 3,
-               (const void *[]){"DW.REPLAYED", "CONFIRMED", one->token},
-               (const size_t[]){strlen("DW.REPLAYED"), strlen("CONFIRMED"), TOKEN_BYTES});
-    if (rc == DW_OK && tokens.count + r->expected == GROUP_OPS) rc = record(r, &tokens);
+    if (!one->known && one->confirms == confirmed) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
+    if (tokens.count == GROUP_OPS) rc = record(r, &tokens);
   }
   return rc ? rc : record(r, &tokens);
 }
@@ -559,21 +583,33 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
   return rc;
 }
 
-/* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. */
+static enum replay_records needed_records(const struct replay_tokens *tokens, const struct replay_options *o) {
+  enum replay_records records = RECORDS_NOTHING;
+  for (size_t i = 0; i < tokens->n && !o->dry_run && !o->only_missing && records != RECORDS_CONFIRMATIONS; i++)
+    if (!tokens->list[i].known) records = tokens->list[i].confirms ? RECORDS_CONFIRMATIONS : RECORDS_TOKENS;
+  return records;
+}
+
+/* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. The
+ * run's checks come before the first write, and the plan depends on the confirmations. */
+static int make_plan(struct replay *r, struct replay_plan *plan, const char *file, const struct replay_options *o) {
+  const char *address = r->erased.address;
+  const bool opens_first = o->resume || (!o->dry_run && r->names->n);
+  int rc = opens_first ? replay_run_open(&r->run, address, file, needed_records(r->names, o), o) : DW_OK;
+  if (rc == DW_OK && !o->dry_run && !o->only_missing && (rc = confirm_held(r)) == DW_OK) rc = ask_names(r);
+  if (rc == DW_OK) rc = replay_plan_make(plan, file, r->names, r->report.now_ms);
+  if (rc || opens_first || o->dry_run || !plan->adds) return rc;
+  return replay_run_open(&r->run, address, file, RECORDS_NOTHING, o);
+}
+
 static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
-  const bool needs_run = !o->dry_run && (r->plan->adds || r->names->n);
-  bool records_tokens = false;
-  for (size_t i = 0; i < r->names->n && !o->dry_run && !o->only_missing; i++)
-    records_tokens |= !r->names->list[i].known;
-  int rc = needs_run || o->resume ? replay_run_open(&r->run, r->erased.address, file, records_tokens, o) : DW_OK;
-  if (rc) return rc;
   if (o->resume)
     printf("The unfinished keys follow. An increment or element that they already have is not added again\n");
-  rc = replay_walk(file, r->names, replay_op, r);
+  int rc = replay_walk(file, r->names, replay_op, r);
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
   const bool wrote_all = rc == DW_OK;
-  if (wrote_all && records_tokens) rc = record_tokens(r);
+  if (wrote_all && needed_records(r->names, o) && (rc = record_tokens(r, false)) == DW_OK) rc = record_tokens(r, true);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
   else if (rc && wrote_all)
@@ -604,17 +640,13 @@ static int replay_file(const char *file, const struct replay_options *o) {
     x.counters = (struct replay_counters){.address = address, .file = file};
     names.erased = &r->planned;
     rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
-    if (rc == DW_OK && !o->dry_run && !o->only_missing) rc = confirm_held(r);
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);
     r->erased = (struct erased_keys){.address = address, .command = "diverged replay"};
     if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &r->planned);
-    if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->report.now_ms);
+    if (rc == DW_OK) rc = make_plan(r, &x, file, o);
     if (rc == DW_OK) rc = write_plan(r, file, o);
-    if (r->older_release)
-      printf("warning: the primary runs an older release that cannot record this file's idempotency tokens, so a write "
-             "or confirmation that a client retries may be applied twice\n");
     if (!erased_keys_close(&r->erased) && rc == DW_OK)
       rc = dw_fail(DW_CONFLICT, "all keys were replayed, but an erasure must be repeated");
     if (rc == DW_OK) rc = check_outcome(r);

@@ -49,11 +49,13 @@ static const char *why_expired(const struct group_op *op) {
              : "the key has expired";
 }
 
+static bool is_number(const struct resp_reader *reply) {
+  return reply->kind == '$' && replay_number_kind((struct slice){reply->text.data, reply->text.len});
+}
+
 /* Returns true if overwriting the primary's number could lose increments. */
 static bool is_contested(struct replay_report *r, const struct group_op *op, const struct resp_reader *reply) {
-  if (!op->may_count || r->options->overwrite_counters || reply->kind != '$' ||
-      !replay_number_kind((struct slice){reply->text.data, reply->text.len}))
-    return false;
+  if (!op->may_count || r->options->overwrite_counters || !is_number(reply)) return false;
   if (!r->caught_up) replay_counters_catch_up(r->counters);
   r->caught_up = true;
   return !replay_counters_is_unchanged(r->counters, op->ns, (struct slice){r->bytes.data + op->key, op->klen});
@@ -96,6 +98,8 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
                  counter_parse((const char *)val, op->vlen, &wanted) &&
                  counter_parse((const char *)reply->text.data, reply->text.len, &now) &&
                  !__builtin_sub_overflow(wanted, now, &op->difference);
+  const bool is_counter = op->may_count && !r->options->overwrite_counters;
+  op->if_unchanged = there ? is_counter && !op->corrects && is_number(reply) : is_counter || r->options->only_missing;
   op->write = !same && !leave;
   const char *would = leave || !r->options->dry_run ? "" : "would be ", *action = leave ? "skipped"
                                                                                   : put ? "replaced"

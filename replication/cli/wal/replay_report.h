@@ -22,8 +22,9 @@ struct group_op {
   bool may_count;         /* see replay_outcome */
   bool corrects;          /* add `difference` instead of setting the value, so that a concurrent increment survives */
   int64_t difference;
-  size_t key, val; /* offsets in replay_report.bytes */
-  uint32_t klen, vlen;
+  bool if_unchanged;     /* set the value only if the key is still missing, or still has the value `seen` */
+  size_t key, val, seen; /* offsets in replay_report.bytes */
+  uint32_t klen, vlen, seen_len;
   bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
   bool was_begun, had_same_plan;  /* the same; see plan_token */
   bool there, write;              /* the key exists on the primary; the operation is to be written */

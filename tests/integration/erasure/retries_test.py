@@ -6,10 +6,10 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_flags, await_complete, deliver, erase, pull, start_named, token
+from markers import Markers, archive_flags, await_complete, deliver, erase, erasures, pass_tolerance, pull, start_named, token
 from nodes import dabbawal, faked_clock
 from processes import await_
-from replays import diverge
+from replays import diverge, relay_to
 from scenes import play, says
 
 BALANCE = 0x1A2B3C4D5E6F71
@@ -95,6 +95,42 @@ def a_restore_to_the_middle_of_an_erasure_has_no_replies(node):
     assert not [path for path in pathlib.Path("restored").rglob("*.sst") if BALANCE.to_bytes(7, "little") in path.read_bytes()]
 
 
+def a_restore_to_the_middle_of_an_erasure_has_no_linked_data(here, there):
+    """The requester has not seen the values, so only the erasure's record tells this cluster to delete them."""
+    m, flags = Markers(), archive_flags(here)
+    start_named(here.start(*flags), there)
+    pull(here, there)
+    pull(there, here)
+    dabbawal("link", "pause", there.resp, here.name)
+    here.pipeline(f"SET gone:{m['key']} {m['value']}", f"SET gone:both {m['loser']}")
+    pass_tolerance()
+    there.set("gone:both", m["winner"])
+    deliver(there, here)
+    assert here.call("DW.CONFLICTS", "LIST")
+    archive(here)
+    erase(there, "--prefix", "gone:")
+    first = int(await_("the record", lambda: erasures(here))[0]["lsn"])
+    await_("the deletes", lambda: not here.call("KEYS", "gone:*"))
+    archive(here)
+    here.stop()
+    for lsn in (first, first + 1, first + 2):
+        dabbawal("restore", flags[1], f"restored-{lsn}", "--to-lsn", lsn)
+        assert not m.find(f"restored-{lsn}") and "kept" in dabbawal("export", f"restored-{lsn}"), m.find(f"restored-{lsn}")
+        for records in list(pathlib.Path(flags[1][len("file://"):]).rglob("erasures")):  # as if only the log was archived
+            shutil.rmtree(records)
+
+
+def a_primary_that_cannot_record_reservations_gets_no_write(old, new):
+    shared, lost = token(), token()
+    old.start("--node-id", 1).pipeline("SET stock 100", reserve(shared))
+    file = diverge(old.stop(), new, lambda node: node.pipeline(("DW.CONFIRM", shared), reserve(lost), ("DW.CONFIRM", lost)))
+    for unknown in (b"DW.REPLAYED", b"DW.REPLAYED\r\n$9\r\nCONFIRMED"):
+        with relay_to(new, b"never sent", None, unknown=unknown) as address:
+            says(dabbawal("diverged", "replay", file, "--to", address, code=None), "nothing was written", "upgrade it first")
+    new.call("DW.CANCEL", shared)
+    assert new.call("GET", "stock") == "100"
+
+
 def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     flags = archive_flags(here)
     start_named(here.start(*flags), there)
@@ -116,7 +152,8 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     assert here.start().call("MGET", "stock", "other") == [None, "kept"]
 
 
-play(an_erased_reservation_is_not_made_again, replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased,
+play(a_restore_to_the_middle_of_an_erasure_has_no_linked_data, a_primary_that_cannot_record_reservations_gets_no_write,
+     an_erased_reservation_is_not_made_again, replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased,
      a_clock_that_went_back_does_not_keep_a_reply, a_restore_to_the_middle_of_an_erasure_has_no_replies,
      erased_stock_stops_neither_a_restore_nor_a_copy, a_replay_that_sets_a_counter_counts_each_reservation_once,
      a_replay_does_not_return_what_a_retry_has_reserved)

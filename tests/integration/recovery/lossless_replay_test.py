@@ -50,6 +50,21 @@ def counters_that_are_logged_whole_are_not_overwritten(old, new):
     assert new.call("MGET", *keys) == ["13"] * 5 + ["7", "1", "111"] and new.call("TTL", "quiet") > 0
 
 
+def a_write_during_the_replay_is_not_overwritten(old, new):
+    keys = ("busy", "quiet", "missing")
+    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", "MSET busy 1.5 quiet 1.5")
+    file = diverge(old.stop(), new, lambda node: node.pipeline(*(f"INCRBYFLOAT {key} 0.25" for key in keys), "EXPIRE quiet 9999", "SET text old"))
+    with relay_to(new, b"DW.UNLESSERASED", lambda: new.call("INCR", "missing"), unknown=b"IFEQ") as address:
+        says(replay(file, address), "has refused SET with IFEQ", "3 counters were skipped")
+    with relay_to(new, b"DW.UNLESSERASED", lambda: new.call("INCRBYFLOAT", "busy", 100)) as address:
+        says(replay(file, address), "another client has just changed it; the file has 1.75", "2 counters were skipped")
+    assert new.call("MGET", *keys) == ["101.5", "1.75", "1"] and new.call("TTL", "quiet") > 0
+    new.call("DEL", "text")
+    with relay_to(new, b"DW.UNLESSERASED", lambda: new.set("text", "new")) as address:
+        says(replay(file, address, "--only-missing"), "0 keys written")
+    assert new.call("GET", "text") == "new"
+
+
 def a_prepared_transaction_is_applied_once(old, new):
     def prepare(node, name):
         node.pipeline("MULTI", f"INCR {name}", f"SET gone:{name} {SECRET}", ("DW.PREPARE", ids[name], "ACCEPTRISK"))
@@ -117,6 +132,6 @@ def the_replay_of_a_copy_writes_the_other_keys_of_a_transaction(old, new):
     replay_after_erasure(old, new, uses_copy=True)
 
 
-play(a_prepared_transaction_is_applied_once, a_collection_that_has_passed_through_an_erased_name_is_not_deleted,
+play(a_write_during_the_replay_is_not_overwritten, a_prepared_transaction_is_applied_once, a_collection_that_has_passed_through_an_erased_name_is_not_deleted,
      counters_of_format_1_are_not_overwritten, counters_that_are_logged_whole_are_not_overwritten,
      a_purge_keeps_the_other_keys_of_a_transaction, the_replay_of_a_copy_writes_the_other_keys_of_a_transaction)
