@@ -166,6 +166,9 @@ def start_kvrocks(processes: Processes, directory: str) -> Server:
 def report(cases: dict[str, bool], sizes: list[int], small: dict[str, Result], large: dict[str, Result], peer: dict[str, Result]) -> None:
     print(f"{'command':42} {'Redis':>8} {f'CPU ms at {sizes[0]}':>16} {f'at {sizes[1]}':>10} {'growth':>7} {'SET waited':>10} {'elapsed':>8} {'Kvrocks':>8}")
     for template, is_constant in cases.items():
+        if template not in small or template not in large:
+            print(f"{template:42} was refused; it depends on a command that --only has left out")
+            continue
         before, after = small[template], large[template]
         growth = after.cpu_ms / before.cpu_ms
         notes = [" grows too fast"] * (growth > 3 * (1 if is_constant else sizes[1] / sizes[0])) + [" stalls"] * (after.other_waited_ms > 50)

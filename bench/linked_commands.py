@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Runs large commands on a linked set, and prints the longest wait of another client's SET in both clusters.
+"""Runs large commands on linked keys, and prints the longest wait of another client's SET in both clusters.
 
 Writes are not synced. With several directories of programs, it measures each in turn.
 """
@@ -12,6 +12,8 @@ from processes import Processes, await_
 
 COMMANDS = ("copy s linked:a", "spop linked:a {i}", "copy s linked:b", "del linked:b")
 
+PREPARED_KEYS = 100_000  # about half of what a prepared transaction can hold
+
 
 def deliver(source: Server, puller: Server, mark: str) -> None:
     source.client.call("SADD", "linked:marks", mark)
@@ -23,19 +25,24 @@ def measure(programs: str, size: int) -> None:
         nodes = [Node(processes, name, programs=programs).start("--durability", "os") for name in ("source", "puller")]
         for node in nodes:
             run(f"{programs}/dabbawal", "merge", "set", node.resp, "linked:", "set")
+            run(f"{programs}/dabbawal", "merge", "name", node.resp, node.name)
+            run(f"{programs}/dabbawal", "merge", "set", node.resp, "linked:h", "home:source")
         run(f"{programs}/dabbawal", "link", "add", nodes[1].resp, "in", nodes[0].resp, "--prefix", "linked:")
         source, puller = (Server(node.resp, node.process.pid) for node in nodes)
         source.fill(size, {"s"})
         deliver(source, puller, "start")
         for server in (source, puller):
             server.probe.start()
-        for command in COMMANDS:
+        txn = source.client.call("DW.TOKEN")
+        for command in (*COMMANDS, f"dw.prepare {txn} acceptrisk", f"dw.commit {txn} acceptrisk"):
+            if command.startswith("dw.prepare"):
+                source.client.pipeline("MULTI", ("MSET", *(word for i in range(PREPARED_KEYS) for word in (f"linked:h{i}", 1))))
             puller.await_quiet()
             puller.longest_wait.value = 0
             result = source.measure(command, size, runs=1)
             deliver(source, puller, command)
             puller.await_quiet()
-            print(f"{programs}: {command:20} took {result.elapsed_ms:5.0f} ms; a SET waited {result.other_waited_ms:5.0f} ms, "
+            print(f"{programs}: {command:20.20} took {result.elapsed_ms:5.0f} ms; a SET waited {result.other_waited_ms:5.0f} ms, "
                   f"and {1000 * puller.longest_wait.value:5.0f} ms in the puller")
         for server in (source, puller):
             server.probe.kill()

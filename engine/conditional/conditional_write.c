@@ -91,6 +91,7 @@ static int check_locks(dw_engine *e, struct write_view *v) {
 /* The trigger and the write rules see the write as if it were committed now, so that they cannot refuse it later. */
 static int decide_locking(dw_engine *e, struct write_view *v, struct write_request *r) {
   const struct lock_owner *owner = e->conditional_writes->locks.owner;
+  const struct write_trigger *trigger = engine_write_trigger(e);
   dw_batch *out = &e->conditional_writes->out;
   struct slice own;
   if (v->repeats || v->wait || r->ext_bytes)
@@ -98,7 +99,7 @@ static int decide_locking(dw_engine *e, struct write_view *v, struct write_reque
                    "nothing was prepared: a prepared transaction cannot block or have an idempotency token");
   int rc = own_operations(v, &own);
   if (rc == DW_OK) rc = owner->take(v, own, out);
-  if (rc == DW_OK && e->conditional_writes->trigger.in_use) rc = write_trigger_run(e, v, r);
+  if (rc == DW_OK && trigger->in_use && !trigger->internal) rc = write_trigger_run(e, v, r);
   if (rc == DW_OK && write_rules_in_use(&e->write_rules)) rc = apply_rules(e, v, r);
   if (rc || v->next_group) return rc;
   v->drop = true;

@@ -50,22 +50,23 @@ int write_view_expect_long(struct write_view *v) {
 }
 
 /* The longest interval does not count, because the thread may have been preempted in it. */
-static bool is_over_budget(struct write_view *v) {
+bool leader_budget_is_spent(struct write_view *v, uint64_t budget_ns) {
   struct leader_budget *b = &v->budget;
+  if (++b->steps % STEPS_PER_CHECK) return false;
   const uint64_t now = engine_now_ns(v->e), interval = b->checked_ns ? now - b->checked_ns : 0;
   b->checked_ns = now;
   b->spent_ns += interval;
   b->longest_ns = greatest(b->longest_ns, interval);
-  return b->spent_ns - b->longest_ns >
-         (long_writes_of(v->e)->running < LONG_WRITES_MAX ? BUDGET_NS : BUDGET_WITHOUT_SLOT_NS);
+  return b->spent_ns - b->longest_ns > budget_ns;
 }
 
 int write_view_step(struct write_view *v) {
   if (v->worker && atomic_load_explicit(&v->worker->cancelled, memory_order_relaxed))
     return dw_fail(DW_CLOSED, "nothing was written: the node has stopped taking writes");
   if (v->worker && v->worker->needs_restart) return dw_fail(DW_WOULD_BLOCK, "this write must start again");
-  if (v->budget.state != BUDGET_RUNNING || ++v->budget.steps % STEPS_PER_CHECK || !is_over_budget(v)) return DW_OK;
-  return write_view_expect_long(v);
+  if (v->budget.state != BUDGET_RUNNING) return DW_OK;
+  const bool has_slot = long_writes_of(v->e)->running < LONG_WRITES_MAX;
+  return leader_budget_is_spent(v, has_slot ? BUDGET_NS : BUDGET_WITHOUT_SLOT_NS) ? write_view_expect_long(v) : DW_OK;
 }
 
 /* ---- locks ----------------------------------------------------------------------------------------- */
@@ -273,14 +274,13 @@ static dw_write_options options_like(const struct write_request *r) {
 
 static int copy_operations(struct write_view *v, struct long_write *w) {
   struct slice own = {0};
+  int rc = v->drop && !w->work ? DW_OK : write_view_batch(v, &own.data, &own.n);
+  if (rc == DW_OK) rc = append_slice(&w->own, own);
+  if (rc || w->work) return rc;
   w->out.ops = v->out->ops;
   w->out.ext_bytes = v->out->ext_bytes;
-  int rc = v->drop ? DW_OK : write_view_batch(v, &own.data, &own.n);
-  if (rc == DW_OK) rc = append_slice(&w->own, own);
-  if (rc == DW_OK) rc = append_slice(&w->out.body, buf_slice(&v->out->body));
-  if (rc == DW_OK) rc = append_slice(&w->increments, buf_slice(&v->e->conditional_writes->increments));
-  if (rc) w->error = dw_error_keep();
-  return rc;
+  rc = append_slice(&w->out.body, buf_slice(&v->out->body));
+  return rc ? rc : append_slice(&w->increments, buf_slice(&v->e->conditional_writes->increments));
 }
 
 /* A write that starts again because of a key reserves that key. Otherwise all writes that wait for one key would start
@@ -295,8 +295,8 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
         (w->reserved_hash == r->wanted_hash || lock_set_has_hash(&w->locks, r->wanted_hash)))
       return wait_for(v, LONG_WAIT_FOR_LOCK, w->age);
   }
-  if (l->running >= (x->trigger.in_use && x->trigger.internal ? LONG_WRITE_SLOTS : LONG_WRITES_MAX))
-    return wait_for(v, LONG_WAIT_FOR_SLOT, 0);
+  const bool has_priority = (x->trigger.in_use && x->trigger.internal) || v->locking.releases;
+  if (l->running >= (has_priority ? LONG_WRITE_SLOTS : LONG_WRITES_MAX)) return wait_for(v, LONG_WAIT_FOR_SLOT, 0);
   struct long_slot *slot = l->slots;
   while (slot->write) slot++;
   if (!(slot->write = malloc(sizeof *slot->write))) return dw_fail_nomem(sizeof *slot->write);
@@ -306,6 +306,7 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .options = options_like(r),
                                      .user = r->user,
                                      .prepares = v->locking.takes,
+                                     .commits_prepared = v->locking.releases,
                                      .has_long_trigger = r->has_long_trigger,
                                      .awaited_lsn = x->partial || !write_view_tag(v) || v->woken_by ? v->lsn - 1 : 0,
                                      .reserved_hash = r->wanted_hash,
@@ -314,7 +315,7 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .turn = *v->turn,
                                      .out.tag = write_view_tag(v),
                                      .request = r};
-  if (!work) slot->write->rc = copy_operations(v, slot->write);
+  if ((slot->write->rc = copy_operations(v, slot->write))) slot->write->error = dw_error_keep();
   if (v->woken_by && !write_view_is_locked(v, v->woken_by->ns, v->woken_by->data, v->woken_by->n)) {
     const struct key_lock lock = lock_of_wait(v);
     (void)lock_set_add(&slot->write->locks, &lock); /* without memory, the worker locks the key as usual */
@@ -386,10 +387,12 @@ static int adopt(struct write_view *v, const struct long_write *w, dw_batch *out
   int rc = append_slice(&body, (struct slice){w->out.body.data, copied});
   *out = w->out;
   out->body = body;
+  v->drop |= w->drops_own;
   if (w->trigger_state) out->ops = w->decided_ops;
   if (rc == DW_OK && w->trigger_state) rc = write_trigger_adopt(v, w);
   if (rc == DW_OK) rc = append_slice(&v->e->conditional_writes->increments, buf_slice(&w->increments));
-  for (struct slice rest = buf_slice(&w->locks.locks); rc == DW_OK && w->prepares && key_lock_next(&rest, &lock);)
+  for (struct slice rest = {w->locks.locks.data, w->read_locks_bytes};
+       rc == DW_OK && w->prepares && key_lock_next(&rest, &lock);)
     rc = write_view_lock_read(v, &lock);
   v->own_writes_bytes = out->body.len - out->ext_bytes; /* the decide function reads none of these keys any more */
   v->budget.state = BUDGET_ADOPTED;

@@ -7,7 +7,8 @@
 #include "engine/conditional/long_write.h"
 #include "wal/base/thread_pool.h"
 
-/* The additional one is for the own writes of a trigger's module, which clients' scripts must not hold up. */
+/* The additional one is for writes that clients' scripts must not hold up: those of a trigger's module, and the commits
+ * of prepared transactions. */
 #define LONG_WRITE_SLOTS (LONG_WRITES_MAX + 1)
 
 struct conditional_group;

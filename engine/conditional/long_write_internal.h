@@ -15,7 +15,7 @@ struct long_write {
   dw_write_options options;
   uint32_t user;
   bool prepares, has_long_trigger;
-  struct buf own;                /* without `work`: the request's own operations */
+  bool commits_prepared;         /* the transaction's locks protect its keys, so it takes none */
   dw_lsn awaited_lsn;            /* the writes up to here may be untracked, upgrade the format or wake this one */
   uint64_t reserved_hash;        /* of the key that has ended its last attempt, or 0 */
   uint64_t failed_changes;       /* of the prepared locks, when it began */
@@ -27,6 +27,9 @@ struct long_write {
   bool released;
 
   /* These belong to the worker until it has `finished`. */
+  struct buf own; /* the request's own operations, unless they are dropped */
+  bool drops_own;
+  size_t read_locks_bytes; /* the part of `locks` that `work` has taken */
   dw_batch out;
   struct wal_block *block; /* a large `out`, compressed; or NULL */
   struct buf increments;
@@ -59,6 +62,8 @@ dw_token long_write_token(enum long_wait, uint64_t age);
 /* For a write that has a finished worker. Starts it again and returns true if the result is not valid; *rc is then the
  * error to pass on. */
 bool long_write_restart_if_needed(struct write_view *, int *rc);
+/* Counts a step of the leader's work, and returns true if the steps have taken longer than the budget. */
+bool leader_budget_is_spent(struct write_view *, uint64_t budget_ns);
 /* write_trigger.c. Adds the operations after `decided_bytes` to the leader's batch. */
 int write_trigger_adopt(struct write_view *, const struct long_write *);
 /* long_write_worker.c. Waits until the store has all writes that were decided before this call. */

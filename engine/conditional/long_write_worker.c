@@ -77,6 +77,7 @@ static int take_lock(struct write_view *v, const struct key_lock *lock, const ui
   uint64_t until_ns = 0;
   dw_lsn needed = 0;
   int rc = DW_OK;
+  if (v->worker->commits_prepared && ns_is_database(lock->ns)) return write_view_step(v);
   for (bool busy = true; rc == DW_OK && busy;) {
     busy = false;
     if (long_write_begin_reading(v)) rc = try_lock(x, v->worker, *lock, &busy);
@@ -164,12 +165,15 @@ void long_write_work(dw_engine *e, struct long_write *w) {
   struct write_view v = {.e = e, .turn = &w->turn, .lsn = w->turn.written + 1, .out = &w->out, .worker = w};
   if (w->locks.hashes.count) w->rc = await_applied(&v, w->awaited_lsn); /* the leader has locked a key for it */
   if (w->rc == DW_OK && w->work) w->rc = w->work(w->arg, &v, &w->out);
+  w->read_locks_bytes = w->locks.locks.len;
+  if ((w->drops_own = v.drop)) buf_free(&w->own);
   if (w->rc == DW_OK) w->rc = lock_written_keys(&v, &w->own, 0);
   if (w->rc == DW_OK) w->rc = lock_written_keys(&v, &w->out.body, w->out.ext_bytes);
   if (w->rc == DW_OK) w->rc = write_trigger_run_on_worker(&v);
   if (w->rc == DW_OK) build_block(e, w);
   w->took_ms = (engine_now_ns(e) - w->turn.now_ns) / 1000000u + 1;
-  if (w->rc == DW_OK) w->rc = await_hidden_keys(&v);
+  const int waited = w->rc == DW_OK || w->rc == DW_CONFLICT ? await_hidden_keys(&v) : DW_OK;
+  if (waited) w->rc = waited;
   if (w->rc) {
     w->error = dw_error_keep();
     engine_write_trigger(e)->ops->free_worker_state(w->trigger_state); /* it may still have an iterator of the store */

@@ -6,6 +6,9 @@
 #include "engine/conditional/long_write_internal.h"
 #include "wal/base/minmax.h"
 
+/* Long triggers run one at a time, so a write with few records moves only if reading them is very slow. */
+#define TRIGGER_BUDGET_NS 20000000u
+
 struct write_trigger *engine_write_trigger(const dw_engine *e) {
   return &e->conditional_writes->trigger;
 }
@@ -113,7 +116,7 @@ void **write_trigger_worker_state(struct write_view *v) {
 /* A worker that already has the module's lock runs one of the module's own writes. */
 int write_trigger_run_on_worker(struct write_view *v) {
   struct long_write *w = v->worker;
-  if (w->trigger_state || w->prepares || !(w->has_long_trigger || w->out.ops > TRIGGER_SHORT_RECORDS)) return DW_OK;
+  if (w->trigger_state || !(w->has_long_trigger || w->out.ops > TRIGGER_SHORT_RECORDS)) return DW_OK;
   const struct triggering_write write = describe(buf_slice(&w->own), &w->out, &w->increments);
   const bool is_due = long_write_begin_reading(v) && engine_write_trigger(v->e)->in_use && touches(v->e, &write);
   long_write_end_reading(v);
@@ -128,7 +131,8 @@ int write_trigger_run_on_worker(struct write_view *v) {
 /* ---- in the leader --------------------------------------------------------------------------------- */
 
 int write_trigger_expect(struct write_view *v, uint64_t records) {
-  if (v->worker) return DW_OK;
+  if (v->worker || v->trigger_records == UINT64_MAX) return DW_OK;
+  if (leader_budget_is_spent(v, TRIGGER_BUDGET_NS)) v->trigger_records = 0;
   v->trigger_records -= least(v->trigger_records, records);
   return v->trigger_records ? DW_OK : dw_fail(DW_WOULD_BLOCK, "this write must move to a worker");
 }
@@ -140,6 +144,7 @@ int write_trigger_adopt(struct write_view *v, const struct long_write *w) {
                                    .body_bytes = (uint32_t)(w->out.body.len - w->decided_bytes)};
   v->own_writes_bytes = v->out->body.len - v->out->ext_bytes; /* the module reads none of these keys */
   t->internal = true;
+  if (w->prepares) return DW_OK; /* the trigger has only checked it; the commit gets the records */
   if (added.op_count && v->out->kind == BATCH_PLAIN) v->out->kind = BATCH_NEWER;
   return t->ops->adopt(v, w->trigger_state, &added, v->out);
 }
@@ -187,8 +192,7 @@ int write_trigger_run(dw_engine *e, struct write_view *v, struct write_request *
     if (done->rc) return dw_fail_again(done->rc, &done->error);
     if (done->trigger_state && has_same_changes(v, done, own)) return write_trigger_adopt(v, done);
   }
-  const bool may_move = e->threads && !(done && done->has_long_trigger) && !v->woken_by && !v->locking.takes &&
-                        !v->locking.releases && !is_swept(&w.decided);
+  const bool may_move = e->threads && !(done && done->has_long_trigger) && !v->woken_by && !is_swept(&w.decided);
   v->trigger_records = !may_move ? UINT64_MAX : r->has_long_trigger ? 1 : TRIGGER_SHORT_RECORDS;
   rc = run(v, &w, &x->records);
   return v->trigger_records ? rc : move_to_worker(v, r, rc);

@@ -10,7 +10,7 @@
 #include "engine/read/snapshot.h"
 #include "engine/store/large_values.h"
 #include "engine/store/prefetch_set.h"
-#include "engine/conditional/conditional_write_state.h"
+#include "engine/conditional/long_write_internal.h"
 #include "wal/base/status.h"
 
 #define SLOW_GROUP_NS 20000000u
@@ -374,9 +374,9 @@ int request_own_body(dw_engine *e, const struct write_request *r, const uint8_t 
 }
 
 int write_view_batch(struct write_view *v, const uint8_t **body, size_t *n) {
-  *body = NULL;
-  *n = 0;
-  return v->request->ops ? request_own_body(v->e, v->request, body, n) : DW_OK;
+  *body = v->worker ? v->worker->own.data : NULL;
+  *n = v->worker ? v->worker->own.len : 0;
+  return !v->worker && v->request->ops ? request_own_body(v->e, v->request, body, n) : DW_OK;
 }
 
 dw_lsn write_view_lsn(const struct write_view *v) {

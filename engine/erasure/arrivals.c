@@ -18,6 +18,7 @@ struct erasure_link {
 
   /* Only the puller's thread uses the rest. */
   struct erasure_set set;
+  struct buf effect_of; /* a size_t for each of them: the index of its effect, if the current suspects have one */
   dw_lsn changed_lsn;
   uint64_t requested_ms; /* the latest in the set */
   struct merge_record record;
@@ -25,7 +26,12 @@ struct erasure_link {
 
 struct suspect {
   const void *record_key;
+  size_t effect; /* its index */
+};
+
+struct effect {
   struct hash128 id;
+  bool keeps_key, needs_cleaning;
 };
 
 int erasure_history_add(struct buf *history, dw_bytes progress, struct merge_prefixes p, uint64_t since_ms) {
@@ -51,6 +57,7 @@ void erasure_link_destroy(struct erasure_link *l) {
   merge_rows_free(&l->history);
   merge_record_free(&l->record);
   buf_free(&l->set.bytes);
+  buf_free(&l->effect_of);
   free(l);
 }
 
@@ -60,14 +67,25 @@ static int load_linked(struct erasure_link *l) {
   struct erasure_set all = {0};
   int rc = erasures_changed(l->e, NULL, &(dw_lsn){0}, &all);
   buf_free(&l->set.bytes);
+  l->effect_of.len = 0;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&all); i++) {
     const struct erasure *r = erasure_set_at(&all, i);
     if (!r->linked) continue;
     l->requested_ms = greatest(l->requested_ms, r->requested_ms);
-    rc = erasure_set_add(&l->set, r);
+    rc = buf_append(&l->effect_of, &(size_t){0}, sizeof(size_t));
+    if (rc == DW_OK) rc = erasure_set_add(&l->set, r);
   }
   buf_free(&all.bytes);
   return rc;
+}
+
+void erasure_suspects_free(struct erasure_suspects *s) {
+  buf_free(&s->list);
+  buf_free(&s->effects);
+}
+
+static struct effect *effect_at(const struct erasure_suspects *s, size_t i) {
+  return i < s->effects.len / sizeof(struct effect) ? (struct effect *)(void *)s->effects.data + i : NULL;
 }
 
 int erasure_suspects_begin(struct erasure_link *l, struct erasure_suspects *out) {
@@ -88,6 +106,7 @@ static uint64_t oldest_ms(const struct merge_record *r) {
 }
 
 struct search {
+  struct erasure_link *link;
   struct erasure_suspects *suspects;
   const void *record_key;
   uint64_t oldest_ms;
@@ -96,9 +115,15 @@ struct search {
 
 static void add_suspect(void *arg, struct erasure *r) {
   struct search *s = arg;
-  const struct suspect suspect = {s->record_key, r->id};
-  if (s->rc == DW_OK && s->oldest_ms <= r->requested_ms)
-    s->rc = buf_append(&s->suspects->list, &suspect, sizeof suspect);
+  if (s->rc || s->oldest_ms > r->requested_ms) return;
+  size_t *index = (size_t *)(void *)s->link->effect_of.data + (r - erasure_set_at(&s->link->set, 0));
+  const struct effect *known = effect_at(s->suspects, *index);
+  if (!known || !hash128_eq(&known->id, &r->id)) {
+    *index = s->suspects->effects.len / sizeof *known;
+    s->rc = buf_append(&s->suspects->effects, &(struct effect){.id = r->id}, sizeof *known);
+  }
+  if (s->rc == DW_OK)
+    s->rc = buf_append(&s->suspects->list, &(struct suspect){s->record_key, *index}, sizeof(struct suspect));
 }
 
 int erasure_suspects_add(struct erasure_link *l, struct erasure_suspects *out, dw_bytes record_key, dw_bytes record) {
@@ -106,7 +131,7 @@ int erasure_suspects_add(struct erasure_link *l, struct erasure_suspects *out, d
   if (!l->set.bytes.len || !record.size || !merge_key_parse(slice_of_bytes(record_key), &k)) return DW_OK;
   int rc = merge_record_decode(&l->record, record.data, record.size);
   if (rc) return rc;
-  struct search s = {out, record_key.data, oldest_ms(&l->record), DW_OK};
+  struct search s = {l, out, record_key.data, oldest_ms(&l->record), DW_OK};
   if (s.oldest_ms <= l->requested_ms) rc = erasure_set_each_match(&l->set, k.key.data, k.key.n, add_suspect, &s);
   return rc ? rc : s.rc;
 }
@@ -179,20 +204,19 @@ static int check(void *arg, struct merge *m, const struct merge_key *k, bool *ca
   bool closed, dropped = false;
   int rc = DW_OK;
   for (size_t i = a->first; rc == DW_OK && i < a->next; i++) {
-    if ((rc = erasure_get(&log, &suspect_at(a, i)->id, &r, &closed))) break;
+    struct effect *effect = effect_at(a->suspects, suspect_at(a, i)->effect);
+    if ((rc = erasure_get(&log, &effect->id, &r, &closed))) break;
     dropped |= drop_older(a, m, &r, k->key);
-    if (r.kept_keys || r.remote || !brings_increments(a, m, &r, k->key)) continue;
-    r.kept_keys = 1;
-    rc = erasure_put(a->view, a->out, &r, closed);
+    effect->keeps_key |= !r.remote && brings_increments(a, m, &r, k->key);
   }
   *cancelled |= dropped;
   for (size_t i = a->first; rc == DW_OK && i < a->next; i++) {
-    rc = erasure_get(&log, &suspect_at(a, i)->id, &r, &closed);
+    struct effect *effect = effect_at(a->suspects, suspect_at(a, i)->effect);
+    rc = erasure_get(&log, &effect->id, &r, &closed);
     if (rc || r.stage == ERASURE_RECEIVED || !brings_only_name(m, &r, k->key)) continue;
     if (r.stage >= ERASURE_CLEANED && (dropped || !a->in_snapshot)) return DW_NOT_FOUND;
-    if (r.stage == ERASURE_DELETED && r.changed_lsn == write_view_lsn(a->view)) return DW_OK;
-    r.stage = ERASURE_DELETED;
-    return erasure_put(a->view, a->out, &r, false);
+    effect->needs_cleaning = true;
+    return DW_OK;
   }
   return rc == DW_NOT_FOUND ? dw_fail(DW_STALE, "this cluster has lost an erasure") : rc;
 }
@@ -202,4 +226,26 @@ int erasure_arrival_merge(struct erasure_arrival *a, dw_bytes record_key, dw_byt
   a->first = a->next;
   while (suspect_at(a, a->next) && suspect_at(a, a->next)->record_key == record_key.data) a->next++;
   return merge_incoming(a->view, a->out, record_key, record, source, a->first < a->next ? check : NULL, a);
+}
+
+bool erasure_arrival_has_more_suspects(const struct erasure_arrival *a) {
+  return suspect_at(a, a->next) != NULL;
+}
+
+static int apply_effect(const struct erasure_arrival *a, const struct effect *effect) {
+  struct erasure r;
+  bool closed;
+  const int rc = erasure_get(&(struct keyspace){.log = a->view}, &effect->id, &r, &closed);
+  if (rc || (r.kept_keys && !effect->needs_cleaning)) return rc;
+  if (!r.kept_keys) r.kept_keys = effect->keeps_key;
+  if (effect->needs_cleaning && r.stage > ERASURE_DELETED) r.stage = ERASURE_DELETED;
+  return erasure_put(a->view, a->out, &r, closed && !effect->needs_cleaning);
+}
+
+int erasure_arrival_end(const struct erasure_arrival *a) {
+  const struct effect *effect;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && (effect = effect_at(a->suspects, i)); i++)
+    if (effect->keeps_key || effect->needs_cleaning) rc = apply_effect(a, effect);
+  return rc;
 }

@@ -43,10 +43,12 @@ void erasure_link_destroy(struct erasure_link *); /* accepts NULL; does not use 
 /* The merge records of one write that an erasure may cover. The puller's thread finds them, so that the log leader
  * hashes no keys. */
 struct erasure_suspects {
-  struct buf list;    /* the caller frees it */
+  struct buf list;
+  struct buf effects; /* of the merged records on each erasure */
   uint64_t total;     /* the number of erasures in this cluster; if it is 0, there is nothing to add */
   dw_lsn changed_lsn; /* of the last change to them */
 };
+void erasure_suspects_free(struct erasure_suspects *);
 int erasure_suspects_begin(struct erasure_link *, struct erasure_suspects *);
 /* The key's bytes must stay where they are until the write is done. */
 int erasure_suspects_add(struct erasure_link *, struct erasure_suspects *, dw_bytes record_key, dw_bytes record);
@@ -54,7 +56,7 @@ int erasure_suspects_add(struct erasure_link *, struct erasure_suspects *, dw_by
 /* For one call of a link's decide function. Zero the fields after `out`. */
 struct erasure_arrival {
   const struct erasure_link *link;
-  const struct erasure_suspects *suspects;
+  struct erasure_suspects *suspects;
   struct merge_prefixes prefixes;
   struct link_age age;
   uint64_t source;          /* its cluster */
@@ -69,8 +71,13 @@ struct erasure_arrival {
 int erasure_arrival_begin(const struct erasure_arrival *);
 /* Merges the record of an erasure. Adds nothing if this cluster knows all of it. */
 int erasure_arrival_import(const struct erasure_arrival *, dw_bytes record);
-/* Like merge_incoming, but leaves out erased values and names. Pass the records in the order of the suspects. */
+/* Like merge_incoming, but leaves out erased values and names. Pass the records in the order of the suspects. It
+ * may run on a worker, and changes no erasure. */
 int erasure_arrival_merge(struct erasure_arrival *, dw_bytes record_key, dw_bytes record,
                           const struct merge_filter *source);
+
+bool erasure_arrival_has_more_suspects(const struct erasure_arrival *);
+/* Changes the erasures as the merged records require. Runs in the log leader. */
+int erasure_arrival_end(const struct erasure_arrival *);
 
 #endif

@@ -52,13 +52,19 @@ static int delete_expired_from(struct prepared_state *p, struct store_iter *it, 
 }
 
 /* An outcome never changes, so the store is recent enough. An error in reading it must not fail the step. */
-static int delete_expired(dw_engine *e, uint64_t now_ms, dw_batch *out) {
+static int delete_expired(dw_engine *e, struct prepared_step *s, uint64_t now_ms, dw_batch *out) {
   static const uint8_t end = KIND_OUTCOME + 1;
   struct prepared_state *p = prepared_of(e);
   struct store_iter *it;
   int rc = DW_OK;
-  if (now_ms < p->expire_ms) return DW_OK;
+  if (s->has_expired) { /* the step is decided again, so its earlier deletes were not logged */
+    if (memcmp(&s->expired_from, &p->expire_from, sizeof p->expire_from) < 0) p->expire_from = s->expired_from;
+  } else if (now_ms < p->expire_ms) {
+    return DW_OK;
+  }
   if (p->revisit_ms && now_ms >= p->revisit_ms) p->expire_from = p->revisit_from, p->revisit_ms = 0;
+  s->has_expired = true;
+  s->expired_from = p->expire_from;
   const struct prepared_key from = prepared_key(KIND_OUTCOME, &p->expire_from);
   struct store_ref *ref = store_ref_get(e);
   if (ref->store->ops->iter_range(ref->store, NS_PREPARED, &(dw_range){&from, sizeof from, &end, 1}, &it) == DW_OK) {
@@ -158,7 +164,7 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   if (s->action != PREPARED_FORGET) rc = protect(v, s, r, was == KIND_PREPARED); /* a lost forget is repeated */
   if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
-  if (rc == DW_OK) rc = delete_expired(e, c.now_ms, out);
+  if (rc == DW_OK) rc = delete_expired(e, s, c.now_ms, out);
   if (rc == DW_OK && was == KIND_PREPARED) rc = delete_record(out, KIND_WRITES, &s->id);
   if (rc == DW_OK && was != KIND_OUTCOME && was != prepared_kind_of(r)) rc = delete_record(out, was, &s->id);
   if (memcmp(&s->id, &prepared_of(e)->expire_from, sizeof s->id) < 0) revisit(prepared_of(e), &s->id, c.now_ms);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "engine/commit/batch.h"
+#include "engine/conditional/long_write.h"
 #include "engine/expiry/ttl.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
@@ -108,7 +109,26 @@ struct run {
   const struct plan *plan;
   struct plan_result result;
   struct prefetch_set *prefetched; /* NULL for an asynchronous write, whose caller must not wait for the disk */
+  struct plan_result of_keys;      /* what use_keys has found */
 };
+
+static int use_keys(void *arg, struct write_view *v, dw_batch *out) {
+  struct run *r = arg;
+  r->of_keys = (struct plan_result){.failed = UINT32_MAX};
+  const int rc = conditions_check(r->plan, v, CONDITIONS_ON_VALUES, &r->of_keys.failed);
+  return rc ? rc : adds_apply(r->plan, v, out, &r->of_keys);
+}
+
+/* The caller learns of the first condition that fails, whichever kind it is. */
+static int check_and_add(struct run *r, struct write_view *v, dw_batch *out) {
+  int rc = write_view_begin_short(v) ? use_keys(r, v, out) : DW_OK;
+  if (write_view_end_short(v)) rc = write_view_run_long(v, out, use_keys, r);
+  if (rc == DW_WOULD_BLOCK) return rc;
+  r->result = r->of_keys;
+  const int changed = conditions_check(r->plan, v, CONDITIONS_ON_HISTORY, &r->result.failed);
+  if (changed) r->result.added_n = 0;
+  return changed ? changed : rc;
+}
 
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
   struct run *r = arg;
@@ -122,8 +142,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc || repeats) return rc;
   if (p->reads) rc = read_set_validate(p->reads, v);
   r->result.reads_changed = rc == DW_CONFLICT;
-  if (rc == DW_OK) rc = conditions_check(p, v, &r->result.failed);
-  if (rc == DW_OK) rc = adds_apply(p, v, out, &r->result);
+  if (rc == DW_OK) rc = check_and_add(r, v, out);
   return rc || !p->has_token ? rc : token_record_write(v, &p->token, &r->result, NULL, out);
 }
 
@@ -139,7 +158,7 @@ static void prefetch_keys(dw_engine *e, struct run *r) {
 }
 
 static int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
-  struct run r = {b->plan, {.failed = UINT32_MAX}, NULL};
+  struct run r = {.plan = b->plan, .result.failed = UINT32_MAX};
   dw_lsn at = 0;
   const unsigned call = engine_call_begin(e);
   int rc = needs_format_2(b->plan) ? engine_format_ahead(e, true) : DW_OK;

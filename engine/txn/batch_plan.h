@@ -67,8 +67,10 @@ void conditions_prefetch(const struct plan *, dw_engine *, struct prefetch_set *
 void adds_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
 /* Calls `visit` with the key of each increment. */
 void adds_each_key(const struct plan *, void (*visit)(void *arg, const void *key, size_t n), void *arg);
-/* Checks the conditions (condition.c). On DW_CONFLICT, sets *failed to the index of the condition that failed. */
-int conditions_check(const struct plan *, struct write_view *, uint32_t *failed);
+enum conditions_part { CONDITIONS_ON_VALUES, CONDITIONS_ON_HISTORY /* only the log leader can check these */ };
+/* Checks the part's conditions with an index below *failed (condition.c). On DW_CONFLICT, lowers *failed to that of the
+ * condition that failed. */
+int conditions_check(const struct plan *, struct write_view *, enum conditions_part, uint32_t *failed);
 /* Adds the counter increments to `out`, interleaved in order with the batch's own operations (counter.c). */
 int adds_apply(const struct plan *, struct write_view *, dw_batch *out, struct plan_result *);
 

@@ -106,12 +106,12 @@ void conditions_prefetch(const struct plan *p, dw_engine *e, struct prefetch_set
   }
 }
 
-int conditions_check(const struct plan *p, struct write_view *v, uint32_t *failed) {
+int conditions_check(const struct plan *p, struct write_view *v, enum conditions_part part, uint32_t *failed) {
   const uint8_t *at = p->conditions.data;
-  for (uint32_t i = 0; i < p->conditions_n; i++) {
+  for (uint32_t i = 0; i < p->conditions_n && i < *failed; i++) {
     struct condition c;
     at = take(at, &c);
-    int rc = holds(v, &c);
+    int rc = (c.kind == UNCHANGED) == (part == CONDITIONS_ON_HISTORY) ? holds(v, &c) : DW_OK;
     if (rc == DW_CONFLICT) *failed = i;
     if (rc) return rc == DW_CONFLICT ? dw_fail_prefix(rc, "condition %u", i) : rc;
   }

@@ -126,7 +126,7 @@ bool link_writer_is_idle(const struct link_writer *w) {
   return !w->count;
 }
 
-static struct erasure_arrival arrival_of(const struct write *write, struct write_view *v, dw_batch *out) {
+static struct erasure_arrival arrival_of(struct write *write, struct write_view *v, dw_batch *out) {
   const struct link_writer *w = write->writer;
   return (struct erasure_arrival){.link = w->erasures,
                                   .suspects = &write->suspects,
@@ -149,7 +149,8 @@ static int merge_earlier_progress(const struct write *write, struct write_view *
   return merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored->origin, stored->position.lsn);
 }
 
-/* Sets `partly` if the write has no room for the whole batch. A worker leaves the erasures to the leader. */
+/* Sets `partly` if the write has no room for the whole batch. A worker leaves the erasures to the leader, so it
+ * also stops before records that may depend on them. */
 static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
   struct write *write = arg;
   const struct link_writer *w = write->writer;
@@ -168,6 +169,8 @@ static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
     else if (link_entry_is(&entry, LINK_ERASURE_KEY))
       rc = write_view_on_worker(v) ? buf_append(&write->erasures, &entry.record, sizeof entry.record)
                                    : erasure_arrival_import(&arrival, entry.record);
+    else if (write->erasures.len && erasure_arrival_has_more_suspects(&arrival))
+      write->partly = true;
     else if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
     else
@@ -176,9 +179,8 @@ static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
   return rc ? rc : merge_incoming_end(v, out);
 }
 
-/* A record that an erasure may cover can change that erasure, which only the leader can do. */
 static bool is_long(const struct write *write) {
-  return write->batch.entries.len >= LONG_BATCH_BYTES && !write->suspects.list.len;
+  return write->batch.entries.len >= LONG_BATCH_BYTES;
 }
 
 static bool moves_to_worker(const struct write *write, struct write_view *v) {
@@ -194,6 +196,7 @@ static int merge_batch(struct write *write, struct write_view *v, dw_batch *out)
   int rc = moves ? write_view_run_long(v, out, merge_entries, write) : DW_OK;
   if (rc == DW_OK) rc = erasure_arrival_begin(&arrival);
   if (rc == DW_OK && !moves) rc = merge_entries(write, v, out);
+  if (rc == DW_OK) rc = erasure_arrival_end(&arrival);
   for (size_t i = 0; rc == DW_OK && i < write->erasures.len / sizeof(dw_bytes); i++)
     rc = erasure_arrival_import(&arrival, ((const dw_bytes *)(void *)write->erasures.data)[i]);
   if (rc || write->partly || !b->progress.len) return rc;
@@ -236,7 +239,7 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   struct link_writer *w = write->writer;
   (void)lsn;
   prefetch_set_free(write->prefetched);
-  buf_free(&write->suspects.list);
+  erasure_suspects_free(&write->suspects);
   buf_free(&write->erasures);
   pthread_mutex_lock(&w->mu);
   write->done = true;
@@ -303,7 +306,7 @@ int link_writer_submit(struct link_writer *w) {
   if (rc) {
     write->batch = (struct link_batch){0};
     prefetch_set_free(write->prefetched);
-    buf_free(&write->suspects.list);
+    erasure_suspects_free(&write->suspects);
     pthread_mutex_lock(&w->mu);
     w->references--;
     pthread_mutex_unlock(&w->mu);

@@ -7,7 +7,7 @@ import sys
 import soak
 
 STEPS = {
-    "13": "upgrade,erase,rotate-keys,crash,replace-member,restore",
+    "13": "upgrade,erase,rotate-keys,crash,crash-in-large-removal,crash-in-large-linked-write,replace-member,restore",
     "2": "full-disk,freeze,clock-jump,force-promotion,start-from-copy,change-policy",
 }
 _, build, seed = sys.argv[1:]

@@ -324,6 +324,7 @@ START_TEST(a_large_batch_with_a_sale_and_a_token_gets_its_records_on_a_worker) {
   begin(2);
   OK(dw_add(A->e, NULL, STOCK, strlen(STOCK), 100, NULL, NULL, NULL));
   for (unsigned i = 0; i < 3000; i++) OK(dw_batch_put(batch, key, (size_t)sprintf(key, "order:%u", i), "paid", 4));
+  OK(dw_batch_put_for(batch, "order:lease", 11, "held", 4, 3600000));
   OK(dw_batch_add(batch, STOCK, strlen(STOCK), -1, NULL));
   OK(dw_token_make(&token));
   OK(dw_batch_token(batch, &token));
@@ -332,6 +333,7 @@ START_TEST(a_large_batch_with_a_sale_and_a_token_gets_its_records_on_a_worker) {
   ck_assert_uint_ge(long_write_stats_get(A->e).started, 1);
   await_everywhere(key, "paid");
   await_everywhere(STOCK, "99");
+  await_everywhere("order:lease", "held");
   put(B, key, "shipped");
   await_everywhere(key, "shipped");
 }

@@ -8,7 +8,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
-from markers import await_complete, deliver, erase, pull, start_named
+from markers import Markers, await_complete, deliver, erase, erasures, pass_tolerance, pull, start_named
 from nodes import dabbawal
 from processes import await_
 from scenes import play, says
@@ -21,6 +21,7 @@ def link(here, there):
     for node in (here, there):
         for rule in ("set", "hash", "counter", "bounded"):
             dabbawal("merge", "set", node.resp, rule, rule)
+        dabbawal("merge", "set", node.resp, "home", f"home:{here.name}")
     pull(here, there)
     pull(there, here)
 
@@ -113,6 +114,41 @@ def an_erasure_removes_a_set_whose_records_exceed_a_commit(here, there):
     assert not here.call("EXISTS", key)
 
 
+def a_large_prepared_transaction_is_checked_and_committed_on_a_worker(here, there):
+    def prepare(*more):
+        with here.connect() as client:
+            client.pipeline("MULTI", ("MSET", *pairs("prepared", "home"), *more))
+            return client.ask("DW.PREPARE", txn, "ACCEPTRISK")
+
+    link(here, there)
+    txn = here.call("DW.TOKEN")
+    says(prepare("counter", 1), "NOTHOME")
+    assert prepare() == ["OK"]
+    before = long_writes(here)
+    assert before and not here.call("EXISTS", f"home{MANY[0]}")
+    here.pipeline(("DW.COMMIT", txn, "ACCEPTRISK"), ("SET", f"home{MANY[0]}", "later"), ("DW.COMMIT", txn, "ACCEPTRISK"))
+    deliver(here, there)
+    assert long_writes(here) > before
+    assert there.call("MGET", *(f"home{name}" for name in MANY)) == ["later"] + ["prepared"] * 2999
+
+
+def a_worker_drops_the_erased_values_that_a_link_brings(here, there):
+    m = Markers()
+    link(here, there)
+    set_links("pause", here, there)
+    there.pipeline("MULTI", ("MSET", *pairs(m["value"], "c:"), "other", 1), "INCR counter", "EXEC")
+    pass_tolerance()
+    erase(here, "--prefix", "c")
+    before = long_writes(here)
+    dabbawal("link", "resume", here.resp, there.name)
+    deliver(there, here)
+    assert long_writes(here) > before and here.call("GET", "other") == "1" and not m.find(here.dir)
+    assert erasures(here)[0]["kept_keys"] == 1  # the counter
+    dabbawal("link", "resume", there.resp, here.name)
+    await_complete(here)
+    assert not there.call("KEYS", "c:*")
+
+
 def large_and_small_writes_of_two_clusters_converge(here, there):
     def write(node, seed):
         rng, added = random.Random(seed), 0
@@ -137,6 +173,7 @@ def large_and_small_writes_of_two_clusters_converge(here, there):
     assert data(here) == data(there) and here.call("GET", "counter") == str(total)
 
 
-play(each_kind_of_large_write_moves_to_a_worker_in_both_clusters, large_writes_conflict_and_add_up_as_small_ones_do,
+play(a_large_prepared_transaction_is_checked_and_committed_on_a_worker, a_worker_drops_the_erased_values_that_a_link_brings,
+     each_kind_of_large_write_moves_to_a_worker_in_both_clusters, large_writes_conflict_and_add_up_as_small_ones_do,
      large_and_small_writes_of_two_clusters_converge, a_flush_waits_for_the_worker_of_a_link, many_large_transactions_take_turns,
      an_erasure_removes_a_set_whose_records_exceed_a_commit)

@@ -8,6 +8,8 @@
 #include "engine/commit/log_step.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write.h"
+#include "engine/core/access.h"
+#include "engine/core/internal.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -228,6 +230,64 @@ START_TEST(a_full_disk_refuses_a_staged_part) {
 }
 END_TEST
 
+/* The store may publish its own rate at any time, so this tries until a part has been charged. */
+static int stage_parts(void *arg, struct write_view *v, dw_batch *out) {
+  static const char value[200000];
+  dw_batch part = {.tag = out->tag};
+  int rc = write_view_expect_long(v);
+  if (rc == DW_OK) rc = batch_put_in(&part, NS_ELEMENTS, "idef", 4, value, sizeof value);
+  for (int i = 0; rc == DW_OK && i < 20 && !e->pacing.delays; i++) {
+    e->pacing.rate = PACING_MIN_RATE;
+    rc = write_view_stage(v, &part);
+  }
+  *(uint64_t *)arg = e->pacing.delays;
+  e->pacing.rate = 0;
+  buf_free(&part.body);
+  return rc;
+}
+
+static int decide_parts(void *arg, struct write_view *v, dw_batch *out) {
+  const int rc = write_view_begin_short(v) ? stage_parts(arg, v, out) : DW_OK;
+  return write_view_end_short(v) ? write_view_run_long(v, out, stage_parts, arg) : rc;
+}
+
+START_TEST(staged_parts_are_paced_while_the_store_is_behind) {
+  uint64_t delays = 0;
+  OK(engine_upgrade(e, true, NULL));
+  OK(conditional_write(e, NULL, NULL, &(struct conditional_write){decide_parts, &delays}, NULL));
+  ck_assert_uint_ge(delays, 1);
+}
+END_TEST
+
+#define MANY_CONDITIONS 100000u
+
+/* In the first run all conditions hold. In the others, those on "a" and "b" fail, in either order. */
+START_TEST(a_batch_with_many_conditions_moves_and_names_the_first_that_fails) {
+  dw_batch *batch = dw_batch_create();
+  int64_t count = 0;
+  char key[16];
+  OK(dw_add(e, NULL, "count", 5, 1, NULL, NULL, NULL));
+  const dw_point read_at = engine_applied_point(e);
+  if (_i) put("a", "1"), put("b", "1");
+  int rc = DW_OK;
+  for (unsigned i = 0; rc == DW_OK && i < MANY_CONDITIONS; i++)
+    rc = dw_batch_if_absent(batch, key, (size_t)sprintf(key, "%u", i));
+  OK(rc);
+  if (_i == 2) OK(dw_batch_if_absent(batch, "b", 1));
+  OK(dw_batch_if_unchanged(batch, "a", 1, &read_at));
+  OK(dw_batch_if_absent(batch, "b", 1));
+  OK(dw_batch_put(batch, "count", 5, "5", 1));
+  OK(dw_batch_add(batch, "count", 5, 2, NULL));
+  ck_assert_int_eq(dw_write(e, NULL, batch, NULL), _i ? DW_CONFLICT : DW_OK);
+  ck_assert_uint_eq(dw_failed_condition(), _i ? MANY_CONDITIONS : UINT32_MAX);
+  ck_assert_uint_eq(dw_added(&count, 1), !_i);
+  ck_assert_int_eq(count, _i ? 0 : 7);
+  ck_assert_uint_ge(long_write_stats_get(e).started, 1);
+  expect("count", _i ? "1" : "7");
+  dw_batch_destroy(batch);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("engine_long_write");
   TCase *t = tcase_create("long_write");
@@ -240,6 +300,8 @@ int main(void) {
   tcase_add_test(t, a_range_delete_waits_only_if_it_covers_a_key);
   tcase_add_loop_test(t, it_ends_without_effect_when_the_engine_stops, 0, 2);
   tcase_add_test(t, a_full_disk_refuses_a_staged_part);
+  tcase_add_loop_test(t, a_batch_with_many_conditions_moves_and_names_the_first_that_fails, 0, 3);
+  tcase_add_test(t, staged_parts_are_paced_while_the_store_is_behind);
   suite_add_tcase(s, t);
   return check_main(s);
 }
