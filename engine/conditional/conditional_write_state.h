@@ -64,6 +64,11 @@ struct write_view {
   bool next_group;  /* the write does not fit, and moves to the next group */
   struct locking_write locking;
   struct leader_budget budget;
+  struct protection {
+    int (*check)(void *arg, struct write_view *); /* set by write_view_protect */
+    void *arg;
+    bool is_running;
+  } protection;
   struct long_write *worker; /* set if this is a worker's view, which has no request */
 
   const struct awaited_key *woken_by; /* set if the write has just been woken */

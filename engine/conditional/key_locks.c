@@ -1,7 +1,7 @@
 /* See key_locks.h. */
 #include "engine/conditional/key_locks.h"
 
-#include "engine/conditional/conditional_write_state.h"
+#include "engine/conditional/long_write_internal.h"
 #include "wal/base/status.h"
 
 struct key_locks *engine_key_locks(const dw_engine *e) {
@@ -25,7 +25,7 @@ struct locking_write *write_view_locking(struct write_view *v) {
 }
 
 int write_view_lock_read(struct write_view *v, const struct key_lock *l) {
-  return engine_key_locks(v->e)->owner->note_read(v, l);
+  return v->protection.is_running ? long_write_lock_ahead(v, l) : engine_key_locks(v->e)->owner->note_read(v, l);
 }
 
 static const struct lock_table *table_of(const struct write_view *v) {

@@ -72,7 +72,7 @@ int write_view_step(struct write_view *v) {
 /* ---- locks ----------------------------------------------------------------------------------------- */
 
 /* Byte 6 tells the two kinds of holder apart. It is 0 here, and has the UUID's version in a prepared transaction's id.
- */
+ * In a wait for a slot, `age` is the number of slots that the write may use. */
 dw_token long_write_token(enum long_wait kind, uint64_t age) {
   dw_token t = {.bytes[7] = (uint8_t)kind};
   put_u64(t.bytes + 8, age);
@@ -86,7 +86,7 @@ enum long_wait long_wait_of(const dw_token *holder) {
 bool long_wait_goes_on(const dw_engine *e, const dw_token *holder) {
   const struct long_writes *l = long_writes_of(e);
   const enum long_wait kind = long_wait_of(holder);
-  if (kind == LONG_WAIT_FOR_SLOT) return l->running >= LONG_WRITES_MAX;
+  if (kind == LONG_WAIT_FOR_SLOT) return l->running >= get_u64(holder->bytes + 8);
   EACH_WRITE(w, l) {
     if (w->age == get_u64(holder->bytes + 8) && !(kind == LONG_WAIT_FOR_LOCK ? w->released : w->finished)) return true;
   }
@@ -283,6 +283,30 @@ static int copy_operations(struct write_view *v, struct long_write *w) {
   return rc ? rc : append_slice(&w->increments, buf_slice(&v->e->conditional_writes->increments));
 }
 
+void write_view_protect(struct write_view *v, int (*check)(void *arg, struct write_view *), void *arg) {
+  v->protection = (struct protection){.check = check, .arg = arg};
+}
+
+int long_write_lock_ahead(struct write_view *v, const struct key_lock *l) {
+  struct long_write *w = v->request->long_write;
+  if (l->flags & LOCK_RANGE || !ns_is_database(l->ns) || lock_set_covers(&w->locks, l) ||
+      write_view_is_locked(v, l->ns, l->key.data, l->key.n))
+    return DW_OK;
+  w->awaited_lsn = v->lsn - 1;
+  return lock_set_add(&w->locks, l);
+}
+
+/* These locks only give the write its turn, so it is correct without them. */
+static void lock_ahead(struct write_view *v) {
+  if (v->woken_by) {
+    const struct key_lock lock = lock_of_wait(v);
+    (void)long_write_lock_ahead(v, &lock);
+  }
+  v->protection.is_running = true;
+  if (v->protection.check) (void)v->protection.check(v->protection.arg, v);
+  v->protection.is_running = false;
+}
+
 /* A write that starts again because of a key reserves that key. Otherwise all writes that wait for one key would start
  * together, and all but one would have to start again. */
 static int start(struct write_view *v, write_decide_fn work, void *arg) {
@@ -296,7 +320,8 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
       return wait_for(v, LONG_WAIT_FOR_LOCK, w->age);
   }
   const bool has_priority = (x->trigger.in_use && x->trigger.internal) || v->locking.releases;
-  if (l->running >= (has_priority ? LONG_WRITE_SLOTS : LONG_WRITES_MAX)) return wait_for(v, LONG_WAIT_FOR_SLOT, 0);
+  const unsigned slots = has_priority ? LONG_WRITE_SLOTS : LONG_WRITES_MAX;
+  if (l->running >= slots) return wait_for(v, LONG_WAIT_FOR_SLOT, slots);
   struct long_slot *slot = l->slots;
   while (slot->write) slot++;
   if (!(slot->write = malloc(sizeof *slot->write))) return dw_fail_nomem(sizeof *slot->write);
@@ -316,11 +341,8 @@ static int start(struct write_view *v, write_decide_fn work, void *arg) {
                                      .out.tag = write_view_tag(v),
                                      .request = r};
   if ((slot->write->rc = copy_operations(v, slot->write))) slot->write->error = dw_error_keep();
-  if (v->woken_by && !write_view_is_locked(v, v->woken_by->ns, v->woken_by->data, v->woken_by->n)) {
-    const struct key_lock lock = lock_of_wait(v);
-    (void)lock_set_add(&slot->write->locks, &lock); /* without memory, the worker locks the key as usual */
-  }
   r->long_write = slot->write;
+  lock_ahead(v);
   l->running++;
   l->started++;
   thread_pool_schedule(&slot->job);

@@ -36,6 +36,11 @@ bool write_view_end_short(struct write_view *);
  * that first, and then stays in the leader. */
 int write_view_run_long(struct write_view *, dw_batch *out, write_decide_fn work, void *arg);
 
+/* For a write that fails if some keys change. If it moves, `check` is called at once, and each key that it passes to
+ * write_view_check_unchanged or write_view_lock_read stays locked until the write ends. Otherwise short writes could
+ * make it fail every time. The result of `check` is ignored. */
+void write_view_protect(struct write_view *, int (*check)(void *arg, struct write_view *), void *arg);
+
 /* For a write that may have been woken (key_waits.h), before write_view_run_long. Returns true if it cannot move
  * without losing its turn. `out` is then empty, and the write must keep waiting; it is woken again. */
 bool write_view_must_keep_waiting(struct write_view *);

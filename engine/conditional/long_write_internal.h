@@ -62,6 +62,8 @@ dw_token long_write_token(enum long_wait, uint64_t age);
 /* For a write that has a finished worker. Starts it again and returns true if the result is not valid; *rc is then the
  * error to pass on. */
 bool long_write_restart_if_needed(struct write_view *, int *rc);
+/* Locks a single key for a write whose worker has not begun yet, unless another write has locked it. */
+int long_write_lock_ahead(struct write_view *, const struct key_lock *);
 /* Counts a step of the leader's work, and returns true if the steps have taken longer than the budget. */
 bool leader_budget_is_spent(struct write_view *, uint64_t budget_ns);
 /* write_trigger.c. Adds the operations after `decided_bytes` to the leader's batch. */

@@ -154,7 +154,7 @@ static int look(struct write_view *v, const uint8_t *key, size_t klen, struct se
 
 /* A write that takes locks also locks what it reads. */
 static inline int lock_read(struct write_view *v, uint8_t flags, uint8_t ns, const void *key, size_t klen) {
-  if (!v->locking.takes || !ns_is_database(ns)) return DW_OK;
+  if (!(v->locking.takes || v->protection.is_running) || !ns_is_database(ns)) return DW_OK;
   return write_view_lock_read(v, &(struct key_lock){.flags = flags, .ns = ns, .key = {key, klen}});
 }
 
@@ -322,8 +322,8 @@ static int unchanged(struct write_view *v, uint8_t ns, const void *key, size_t k
                                                                      klen + 1, missing ? p->lsn : UINT64_MAX);
   const dw_lsn lsn = c ? c->lsn : 0;
   read_key_free(&k);
-  rc = lock_read(v, 0, ns, key, klen);
-  if (rc == DW_OK) rc = check_tracked(v, p);
+  if ((rc = lock_read(v, 0, ns, key, klen)) || v->protection.is_running) return rc;
+  rc = check_tracked(v, p);
   return rc ? rc : lsn > p->lsn ? changed(v, lsn) : DW_OK;
 }
 

@@ -12,6 +12,8 @@
 #include "engine/txn/txn_read_set.h"
 #include "wal/base/status.h"
 
+#define FEW_READS 16u
+
 static void plan_clear(struct plan *p) {
   read_set_unref(p->reads);
   buf_free(&p->conditions);
@@ -119,10 +121,24 @@ static int use_keys(void *arg, struct write_view *v, dw_batch *out) {
   return rc ? rc : adds_apply(r->plan, v, out, &r->of_keys);
 }
 
+static int check_history(void *arg, struct write_view *v) {
+  const struct plan *p = ((const struct run *)arg)->plan;
+  const int rc = p->reads ? read_set_lock(p->reads, v) : DW_OK;
+  return rc ? rc : conditions_check(p, v, CONDITIONS_ON_HISTORY, &(uint32_t){UINT32_MAX});
+}
+
+/* A plan with few reads has no budget, so that it never depends on a free worker unless its trigger does. */
+static int use_keys_or_move(struct run *r, struct write_view *v, dw_batch *out) {
+  const bool has_budget = r->plan->conditions_n + r->plan->adds_n > FEW_READS;
+  write_view_protect(v, check_history, r);
+  const int rc = write_view_begin_short(v) && has_budget ? use_keys(r, v, out) : DW_OK;
+  if (write_view_end_short(v)) return write_view_run_long(v, out, use_keys, r);
+  return has_budget ? rc : use_keys(r, v, out);
+}
+
 /* The caller learns of the first condition that fails, whichever kind it is. */
 static int check_and_add(struct run *r, struct write_view *v, dw_batch *out) {
-  int rc = write_view_begin_short(v) ? use_keys(r, v, out) : DW_OK;
-  if (write_view_end_short(v)) rc = write_view_run_long(v, out, use_keys, r);
+  const int rc = use_keys_or_move(r, v, out);
   if (rc == DW_WOULD_BLOCK) return rc;
   r->result = r->of_keys;
   const int changed = conditions_check(r->plan, v, CONDITIONS_ON_HISTORY, &r->result.failed);

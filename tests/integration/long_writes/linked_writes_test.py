@@ -124,9 +124,18 @@ def a_large_prepared_transaction_is_checked_and_committed_on_a_worker(here, ther
     txn = here.call("DW.TOKEN")
     says(prepare("counter", 1), "NOTHOME")
     assert prepare() == ["OK"]
-    before = long_writes(here)
-    assert before and not here.call("EXISTS", f"home{MANY[0]}")
-    here.pipeline(("DW.COMMIT", txn, "ACCEPTRISK"), ("SET", f"home{MANY[0]}", "later"), ("DW.COMMIT", txn, "ACCEPTRISK"))
+    assert long_writes(here) and not here.call("EXISTS", f"home{MANY[0]}")
+    with contextlib.ExitStack() as stack:
+        *scripts, first, second = (stack.enter_context(here.connect()) for _ in range(6))
+        other = here.call("DW.TOKEN")
+        second.pipeline("MULTI", ("MSET", *pairs(1, "home 2")), ("DW.PREPARE", other, "ACCEPTRISK"))
+        before = long_writes(here) + len(scripts)
+        for client in scripts:
+            client.send(("EVAL", "redis.call('DEL', ARGV[1]) while true do end", 0, id(client)))
+        await_("four busy workers", lambda: long_writes(here) == before)
+        second.send(("DW.COMMIT", other, "ACCEPTRISK"))
+        first.pipeline(("DW.COMMIT", txn, "ACCEPTRISK"), ("SET", f"home{MANY[0]}", "later"), ("DW.COMMIT", txn, "ACCEPTRISK"))
+        assert second.reply() == "OK" and here.call("SCRIPT", "KILL") == "OK"
     deliver(here, there)
     assert long_writes(here) > before
     assert there.call("MGET", *(f"home{name}" for name in MANY)) == ["later"] + ["prepared"] * 2999

@@ -414,7 +414,18 @@ def pipelined_pops_share_a_commit(node):
     assert node.call("DBSIZE") == 0 == info(node, "total_error_replies")
 
 
-play(a_woken_long_command_waits_for_a_free_worker, busy_workers_do_not_stop_a_link,
+def short_writes_cannot_make_a_long_transaction_fail(node):
+    with node.start().connect() as client:
+        client.pipeline("WATCH watched", "MULTI", ("EVAL", f"{SPIN} redis.log(redis.LOG_WARNING, 'moved') redis.call('SET', 'k', 1){FOREVER}", 0))
+        client.send("EXEC")
+        node.await_log("moved")
+        says(times_out(node, "INCR", "watched"), "a long command")
+        node.call("SCRIPT", "KILL")
+    assert node.call("INCR", "watched") == 1
+
+
+play(short_writes_cannot_make_a_long_transaction_fail,
+     a_woken_long_command_waits_for_a_free_worker, busy_workers_do_not_stop_a_link,
      an_endless_script_holds_up_only_its_keys, a_script_that_lists_keys_locks_its_database, a_read_only_script_in_a_pipeline_holds_up_nobody,
      long_and_short_transfers_keep_the_total, a_watched_key_that_changes_meanwhile_aborts_the_transaction,
      long_writes_and_prepared_transactions_wait_for_each_other, a_long_script_increments_a_linked_counter,

@@ -517,10 +517,15 @@ static int run_long(struct job *j, struct key_command *e) {
   return resp_raw(e->reply, j->long_job->reply.data, j->long_job->reply.len);
 }
 
+static int check_watched(void *job, struct write_view *v) {
+  return job_watched(job, v);
+}
+
 int job_run_movable(struct job *j, struct key_command *e) {
   bool replied = false;
   int rc = check_conditions(j, e, &replied);
   if (rc || replied) return rc;
+  write_view_protect(e->log, check_watched, j);
   if (write_view_begin_short(e->log)) rc = run_commands(j, e);
   return write_view_end_short(e->log) ? run_long(j, e) : rc;
 }
