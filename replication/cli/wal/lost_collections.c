@@ -300,7 +300,7 @@ struct writer {
   struct load_command out; /* keeps the first error, after which nothing is sent */
   const char *name;        /* of the command that is being built */
   struct lost_command command;
-  bool replaces;
+  bool replaces, spares;
   struct slice key;
   lost_command_fn send;
   void *arg;
@@ -347,18 +347,22 @@ static void write_entry(struct writer *w, const struct treap_node *n) {
 
 static void write_field(struct writer *w, uint8_t type, enum fate fate, struct slice field, struct slice value) {
   int64_t whole;
+  const bool if_new = w->spares && fate != FATE_INCREMENTED && type != VALUE_SET;
+  if (w->spares && fate == FATE_DELETED) return;
   if (fate == FATE_DELETED)
     begin(w, type == VALUE_HASH ? "HDEL" : type == VALUE_SET ? "SREM" : "ZREM");
   else if (fate != FATE_INCREMENTED)
-    begin(w, type == VALUE_HASH ? "HSET" : type == VALUE_SET ? "SADD" : "ZADD");
+    begin(w, type == VALUE_HASH ? (if_new ? "HSETNX" : "HSET") : type == VALUE_SET ? "SADD" : "ZADD");
   else if (type == VALUE_ZSET)
     begin(w, "ZINCRBY");
   else
     begin(w, counter_parse((const char *)value.data, value.n, &whole) ? "HINCRBY" : "HINCRBYFLOAT");
+  if (if_new && type == VALUE_ZSET) load_command_word(&w->out, "NX");
   if (fate != FATE_DELETED && type == VALUE_ZSET) load_command_format(&w->out, "%.17g", zset_score_of(value));
   load_command_add(&w->out, field);
   if (fate != FATE_DELETED && type == VALUE_HASH) load_command_add(&w->out, value);
   if (fate == FATE_INCREMENTED) finish_element(w, field, true);
+  if (if_new) finish(w);
 }
 
 static void write_push(struct writer *w, const char *command, const struct treap_node *n) {
@@ -395,6 +399,7 @@ static void write_string(struct writer *w, const struct lost_collection *l) {
   begin(w, l->replaces ? "SET" : "APPEND");
   load_command_add(&w->out, buf_slice(&bytes));
   buf_free(&bytes);
+  if (l->replaces && w->spares) load_command_word(&w->out, "NX");
   if (l->replaces && l->deadline_ms) {
     load_command_word(&w->out, "PXAT");
     load_command_format(&w->out, "%" PRIu64, l->deadline_ms);
@@ -402,17 +407,18 @@ static void write_string(struct writer *w, const struct lost_collection *l) {
   finish_element(w, name_of(treap_first(l->elements)), false);
 }
 
-int lost_collection_write(const struct lost_collection *l, struct slice key, bool exists, lost_command_fn send,
-                          void *arg) {
-  struct writer w = {.replaces = l->replaces, .key = key, .send = send, .arg = arg};
+int lost_collection_write(const struct lost_collection *l, struct slice key, enum target_key target,
+                          lost_command_fn send, void *arg) {
+  const bool spares = target == KEY_MUST_BE_SPARED;
+  struct writer w = {.replaces = l->replaces && !spares, .spares = spares, .key = key, .send = send, .arg = arg};
   w.out = (struct load_command){.send = send_command, .arg = &w};
   if (l->type == VALUE_SPLIT && l->elements) {
     write_string(&w, l);
   } else {
-    if (l->replaces) begin(&w, "DEL");
+    if (w.replaces) begin(&w, "DEL");
     write_elements(&w, l);
   }
-  if (l->deadline_ms && (l->sets_expiry || l->replaces || !exists)) {
+  if (l->deadline_ms && (l->sets_expiry || l->replaces || target != KEY_EXISTS)) {
     begin(&w, "PEXPIREAT");
     load_command_format(&w.out, "%" PRIu64, l->deadline_ms);
   } else if (l->sets_expiry && l->count) {

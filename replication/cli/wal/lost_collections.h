@@ -41,8 +41,14 @@ struct lost_command {
   struct slice element; /* if `data` is not NULL, a second run would add this element or increment again */
 };
 typedef int (*lost_command_fn)(void *arg, const struct lost_command *);
-/* Passes the commands to `send`. `key` has no namespace byte here. `exists` is the state on the new primary. */
-int lost_collection_write(const struct lost_collection *, struct slice key, bool exists, lost_command_fn send,
+/* The key's state on the new primary. */
+enum target_key {
+  KEY_EXISTS,
+  KEY_IS_MISSING,
+  KEY_MUST_BE_SPARED /* it is missing, and what another client writes to it meanwhile must stay */
+};
+/* Passes the commands to `send`. `key` has no namespace byte here. */
+int lost_collection_write(const struct lost_collection *, struct slice key, enum target_key, lost_command_fn send,
                           void *arg);
 
 #endif

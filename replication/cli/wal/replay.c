@@ -25,7 +25,7 @@
  * value: the old primary's expiry and eviction deletes are skipped, and so is a put that has expired by the new
  * primary's clock.
  *
- * A counter that another client changes between the GET and the write keeps that change. Other values are replaced,
+ * A counter that another client changes between the GET and the write is skipped. Other values are replaced,
  * as if the client had written them before the replay. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -182,7 +182,7 @@ static bool report_changed_key(struct replay *r, struct group_op *op, const stru
 
 static int take_value(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
   replay_report_string(&r->report, op, reply->kind != '_', reply);
-  if (!op->if_unchanged || reply->kind == '_') return DW_OK;
+  if (!op->if_unchanged || !op->there) return DW_OK;
   op->seen = r->report.bytes.len;
   op->seen_len = (uint32_t)reply->text.len;
   return buf_append(&r->report.bytes, reply->text.data, reply->text.len);
@@ -192,14 +192,15 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
   if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
   const struct question *q = &r->questions[r->answered++];
-  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) && note_refusal(r, q->op, reply)) return DW_OK;
+  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) &&
+      (note_refusal(r, q->op, reply) || report_changed_key(r, q->op, reply)))
+    return DW_OK;
   if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
     return DW_OK; /* an older release without key expiry */
   if (reply->kind == '-' && q->what == ASKED_CONFIRMED && is_older_release(reply)) {
     r->named++; /* replay_run_open refuses to write this file to it */
     return DW_OK;
   }
-  if (q->what == ASKED_WRITE && report_changed_key(r, q->op, reply)) return DW_OK;
   if (reply->kind == '-' && q->what == ASKED_TO_CONFIRM && is_not_held(reply)) return DW_OK;
   if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
     const struct lost_collection *l = q->op->collection;
@@ -280,8 +281,9 @@ static int hash_without_token(void *sum, const struct lost_command *c) {
 static int plan_token(const struct replay *r, const struct group_op *op, dw_token *token) {
   uint64_t sum = op->adds;
   uint8_t bytes[sizeof sum];
-  const int rc =
-      op->collection ? lost_collection_write(op->collection, key_of(r, op), true, hash_without_token, &sum) : DW_OK;
+  const int rc = op->collection
+                     ? lost_collection_write(op->collection, key_of(r, op), KEY_EXISTS, hash_without_token, &sum)
+                     : DW_OK;
   put_u64(bytes, sum);
   *token = replay_run_token(&r->run, KEY_HAD_PLAN, op->ns, key_of(r, op), (struct slice){bytes, sizeof bytes});
   return rc;
@@ -352,30 +354,16 @@ static int ask_to_write(struct replay *r, struct group_op *op, bool once, size_t
   return rc ? rc : queue_write(r, op, false, once ? key_of(r, op) : (struct slice){0});
 }
 
-/* It needs no token, because a second replay finds the key changed. */
-static int correct_counter(struct replay *r, struct group_op *op) {
-  const void *key = key_of(r, op).data;
-  const char *expiry = op->deadline_ms ? "PEXPIREAT" : "PERSIST";
-  char by[24], until[24];
-  snprintf(by, sizeof by, "%" PRId64, op->difference);
-  snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
-  int rc = select_database(r, op->ns);
-  if (rc == DW_OK)
-    rc = ask_to_write(r, op, false, 3, (const void *[]){"INCRBY", key, by}, (size_t[]){6, op->klen, strlen(by)});
-  if (rc || !(op->deadline_ms || op->deadline_there_ms)) return rc;
-  return ask_to_write(r, op, false, op->deadline_ms ? 3 : 2, (const void *[]){expiry, key, until},
-                      (size_t[]){strlen(expiry), op->klen, strlen(until)});
-}
-
 /* An existing counter keeps its own expiry time. */
 static int write_again(struct replay *r, struct group_op *op) {
   char until[24];
   snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
-  const char *name = op->adds ? "INCRBY" : op->type == OP_PUT ? "SET" : "DEL";
+  const bool increments = op->adds && !op->if_unchanged;
+  const char *name = increments ? "INCRBY" : op->type == OP_PUT ? "SET" : "DEL";
   const uint8_t *bytes = r->report.bytes.data;
   const void *argv[7] = {name, bytes + op->key, bytes + op->val, "PXAT", until};
   size_t argl[7] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
-  size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
+  size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !increments ? 5 : 3;
   if (op->if_unchanged) {
     argv[argc] = op->seen_len ? "IFEQ" : "NX";
     argl[argc] = strlen(argv[argc]);
@@ -385,7 +373,7 @@ static int write_again(struct replay *r, struct group_op *op) {
   }
   int rc = select_database(r, op->ns);
   if (rc == DW_OK) rc = ask_to_write(r, op, op->adds, argc, argv, argl);
-  if (rc || !op->adds || !op->deadline_ms || op->there) return rc;
+  if (rc || !increments || !op->deadline_ms || op->there) return rc;
   return ask_to_write(r, op, false, 3, (const void *[]){"PEXPIREAT", argv[1], until}, (size_t[]){9, argl[1], argl[4]});
 }
 
@@ -406,7 +394,10 @@ static int send_command(void *arg, const struct lost_command *c) {
 static int write_collection(struct replay *r, struct group_op *op) {
   const int rc = select_database(r, op->ns);
   r->writing = op;
-  return rc ? rc : lost_collection_write(op->collection, key_of(r, op), op->there, send_command, r);
+  const enum target_key target = op->there                         ? KEY_EXISTS
+                                 : r->report.options->only_missing ? KEY_MUST_BE_SPARED
+                                                                   : KEY_IS_MISSING;
+  return rc ? rc : lost_collection_write(op->collection, key_of(r, op), target, send_command, r);
 }
 
 /* The plan leaves out only what was erased before the replay began. */
@@ -450,7 +441,7 @@ static int record(struct replay *r, struct token_group *tokens) {
 static int write_group(struct replay *r) {
   int rc = DW_OK;
   for (struct group_op *op = r->op; rc == DW_OK && op < r->op + r->n; op++) {
-    if (op->write) rc = (op->collection ? write_collection : op->corrects ? correct_counter : write_again)(r, op);
+    if (op->write) rc = (op->collection ? write_collection : write_again)(r, op);
     op->all_sent = rc == DW_OK;
   }
   if (rc || (rc = await(r))) return rc;
@@ -565,6 +556,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .adds = o->what == REPLAY_ADDED,
                          .linked = o->linked,
                          .may_count = o->may_count,
+                         .is_unknown = o->is_unknown,
                          .key = r->report.bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};

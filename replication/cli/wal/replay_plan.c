@@ -14,7 +14,7 @@ struct replay_entry {
   bool collection;
   int64_t delta;
   bool linked_increment;
-  bool is_number, may_count, renamed_away, stays_held;
+  bool is_number, may_count, renamed_away, stays_held, has_reservations;
 };
 
 static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -43,6 +43,7 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
                                      .is_number = number != NOT_A_NUMBER,
                                      .may_count = may_count,
                                      .renamed_away = s->renamed_away,
+                                     .has_reservations = s->has_reservations,
                                      .stays_held = s->stays_held};
   rc = buf_append(&x->entries, &entry, sizeof entry);
   return rc ? rc : buf_append(&x->keys, op->key, op->klen);
@@ -64,11 +65,12 @@ static bool same_key(const struct replay_plan *x, const struct replay_entry *a, 
 /* Decides what to write for the n operations on one key. The sum is unsigned, so intermediate overflow is harmless. */
 static int decide(struct replay_plan *x, const struct replay_entry *op, size_t n) {
   uint64_t sum = 0, held = 0;
-  bool value = false, overwritten = false, linked = false;
+  bool value = false, overwritten = false, linked = false, is_unknown = false;
   for (size_t i = 0; i < n; i++) {
     value |= op[i].value;
     linked |= op[i].linked_increment;
     overwritten |= op[i].stands && !op[i].collection;
+    if (op[i].value) is_unknown = op[i].has_reservations;
     sum += (uint64_t)op[i].delta;
     held = op[i].value ? 0 : held + (op[i].stays_held ? (uint64_t)op[i].delta : 0);
   }
@@ -81,10 +83,12 @@ static int decide(struct replay_plan *x, const struct replay_entry *op, size_t n
   while (value && !op[n - 1].stands) n--;
   const struct slice key = {x->keys.data + op->key, op->klen};
   /* A client may have repeated a held reservation on the new primary. */
-  const bool may_count = value && (op->may_count || held) && op[n - 1].is_number;
-  x->outcome[op[n - 1].ordinal] =
-      value ? (struct replay_outcome){.what = REPLAY_AS_IT_IS, .held = (int64_t)held, .may_count = may_count}
-            : (struct replay_outcome){.what = REPLAY_ADDED, .sum = (int64_t)sum};
+  const bool may_count = value && (op->may_count || held || is_unknown) && op[n - 1].is_number;
+  x->outcome[op[n - 1].ordinal] = value ? (struct replay_outcome){.what = REPLAY_AS_IT_IS,
+                                                                  .held = (int64_t)held,
+                                                                  .is_unknown = is_unknown,
+                                                                  .may_count = may_count}
+                                        : (struct replay_outcome){.what = REPLAY_ADDED, .sum = (int64_t)sum};
   if (!op[n - 1].collection) return may_count ? replay_counters_watch(&x->counters, key) : DW_OK;
   x->outcome[op[n - 1].ordinal].what = REPLAY_COLLECTION;
   lost_collections_find(&x->collections, key)->replaces |= overwritten;

@@ -12,9 +12,10 @@ enum replay_outcome_kind { REPLAY_NOTHING, REPLAY_AS_IT_IS, REPLAY_ADDED, REPLAY
 struct replay_outcome {
   enum replay_outcome_kind what;
   int64_t sum;
-  int64_t held;   /* to add to the value, because the new primary cannot return these reservations */
-  bool linked;    /* the sum is only listed */
-  bool may_count; /* the value is a number that may have come from the key's earlier one */
+  int64_t held;    /* to add to the value, because the new primary cannot return these reservations */
+  bool linked;     /* the sum is only listed */
+  bool is_unknown; /* the value may lack reserved amounts, or setting it would end the new primary's reservations */
+  bool may_count;  /* the value is a number that may have come from the key's earlier one */
 };
 
 struct replay_plan {

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "engine/collections/encoding.h"
 #include "engine/txn/counter.h"
 #include "replication/cli/wal/replay_counters.h"
 #include "replication/cli/wal/wal.h"
@@ -27,6 +28,7 @@ static void report_increment(struct replay_report *r, struct group_op *op, bool 
                  !there || (!reply->text_cut && counter_parse((const char *)reply->text.data, reply->text.len, &now)),
              fits = number && !__builtin_add_overflow(now, delta, &sum);
   op->write = delta && fits && !op->linked && !(op->there && r->options->only_missing);
+  op->if_unchanged = op->write && !op->there && r->options->only_missing;
   r->same += !delta;
   r->left += delta && !op->write;
   r->written += op->write && r->options->dry_run;
@@ -62,13 +64,16 @@ static bool is_contested(struct replay_report *r, const struct group_op *op, con
 }
 
 static bool report_contested(struct replay_report *r, const struct group_op *op, const struct resp_reader *reply) {
-  if (!is_contested(r, op, reply)) return false;
+  const bool is_unknown = op->is_unknown && !r->options->overwrite_counters;
+  if (!is_unknown && !is_contested(r, op, reply)) return false;
   r->left++;
   r->contested++;
   printf("put ");
   replay_print_key(r, op);
-  printf(": skipped, both primaries may have incremented it; the file has %.*s and the primary has %.*s\n",
-         (int)op->vlen, (const char *)r->bytes.data + op->val, (int)reply->text.len, (const char *)reply->text.data);
+  const struct slice theirs = is_number(reply) ? buf_slice(&reply->text) : (struct slice){(const uint8_t *)"none", 4};
+  printf(": skipped, %s; the file has %.*s and the primary has %.*s\n",
+         is_unknown ? "reservations may be missing from either number" : "both primaries may have incremented it",
+         (int)op->vlen, (const char *)r->bytes.data + op->val, (int)theirs.n, (const char *)theirs.data);
   return true;
 }
 
@@ -93,13 +98,8 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
   bool leave = !same && r->options->only_missing && (there || !put);
   if (!same && !leave && report_contested(r, op, reply)) return;
   const bool may_both_have_added = same && is_contested(r, op, reply);
-  int64_t wanted, now;
-  op->corrects = op->may_count && reply->kind == '$' && !r->options->overwrite_counters &&
-                 counter_parse((const char *)val, op->vlen, &wanted) &&
-                 counter_parse((const char *)reply->text.data, reply->text.len, &now) &&
-                 !__builtin_sub_overflow(wanted, now, &op->difference);
   const bool is_counter = op->may_count && !r->options->overwrite_counters;
-  op->if_unchanged = there ? is_counter && !op->corrects && is_number(reply) : is_counter || r->options->only_missing;
+  op->if_unchanged = there ? is_counter && is_number(reply) : is_counter || r->options->only_missing;
   op->write = !same && !leave;
   const char *would = leave || !r->options->dry_run ? "" : "would be ", *action = leave ? "skipped"
                                                                                   : put ? "replaced"

@@ -12,18 +12,16 @@ struct group_op {
   uint8_t type, ns;
   uint64_t deadline_ms, deadline_there_ms;
   const struct lost_collection *collection; /* or NULL */
-  bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
-  bool erased;            /* it has refused one, because the key was erased during the replay */
-  bool unfinished;        /* it has refused one until the key is checked again */
-  bool all_sent;          /* this attempt has passed all of its commands */
-  uint64_t sent, done;    /* the commands that this attempt has passed, and those that the primary has run */
-  bool adds;              /* the value is an increment */
-  bool linked;            /* a link may bring that increment back */
-  bool may_count;         /* see replay_outcome */
-  bool corrects;          /* add `difference` instead of setting the value, so that a concurrent increment survives */
-  int64_t difference;
-  bool if_unchanged;     /* set the value only if the key is still missing, or still has the value `seen` */
-  size_t key, val, seen; /* offsets in replay_report.bytes */
+  bool counted, rejected;     /* the primary has accepted or rejected one of the commands that write the key */
+  bool erased;                /* it has refused one, because the key was erased during the replay */
+  bool unfinished;            /* it has refused one until the key is checked again */
+  bool all_sent;              /* this attempt has passed all of its commands */
+  uint64_t sent, done;        /* the commands that this attempt has passed, and those that the primary has run */
+  bool adds;                  /* the value is an increment */
+  bool linked;                /* a link may bring that increment back */
+  bool may_count, is_unknown; /* see replay_outcome */
+  bool if_unchanged;          /* set the value only if the key is still missing, or still has the value `seen` */
+  size_t key, val, seen;      /* offsets in replay_report.bytes */
   uint32_t klen, vlen, seen_len;
   bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
   bool was_begun, had_same_plan;  /* the same; see plan_token */

@@ -94,6 +94,7 @@ static int walk_change(struct walk *w, const struct change *c) {
                           .sum = sum_of(w, &c->op),
                           .collection = c->head.type ? c : NULL,
                           .deadline_ms = c->head.deadline_ms,
+                          .has_reservations = c->head.first_reserved != 0,
                           .wall_ms = w->wall_ms,
                           .linked = w->linked,
                           .hides_increments = w->hides_increments,

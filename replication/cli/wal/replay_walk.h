@@ -21,6 +21,7 @@ struct replay_step {
   bool linked;           /* its commit changes linked keys */
   bool hides_increments; /* its commit may have increments without a `sum` */
   bool renamed_away;     /* a delete: the collection got an erased name, and may have had other names after that */
+  bool has_reservations; /* the counter has had some since it was last set */
   bool stays_held;       /* `sum` returns a reservation that the file does not end */
 };
 typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_step *);

@@ -45,24 +45,33 @@ def counters_that_are_logged_whole_are_not_overwritten(old, new):
     old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", *(f"SET {key} 10" for key in keys), "EXPIRE kept 9999")
     file = diverge(old.stop(), new, write)
     new.pipeline(*(f"INCRBY {key} 3" for key in keys[:-1]), "SELECT 1", "INCR quiet")
-    with relay_to(new, b"DW.UNLESSERASED", lambda: new.call("INCRBY", "quiet", 100)) as address:
-        says(replay(file, address), "5 counters were skipped")
-    assert new.call("MGET", *keys) == ["13"] * 5 + ["7", "1", "111"] and new.call("TTL", "quiet") > 0
+    says(replay(file, new.resp), "5 counters were skipped")
+    assert new.call("MGET", *keys) == ["13"] * 5 + ["7", "1", "11"] and new.call("TTL", "quiet") > 0
 
 
 def a_write_during_the_replay_is_not_overwritten(old, new):
     keys = ("busy", "quiet", "missing")
     old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", "MSET busy 1.5 quiet 1.5")
-    file = diverge(old.stop(), new, lambda node: node.pipeline(*(f"INCRBYFLOAT {key} 0.25" for key in keys), "EXPIRE quiet 9999", "SET text old"))
+    file = diverge(old.stop(), new, lambda node: node.pipeline(*(f"INCRBYFLOAT {key} 0.25" for key in keys), "EXPIRE quiet 9999", "SET text old",
+                                                               "INCR count", "HSET hash f old g old", "ZADD scores 1 m"))
     with relay_to(new, b"DW.UNLESSERASED", lambda: new.call("INCR", "missing"), unknown=b"IFEQ") as address:
         says(replay(file, address), "has refused SET with IFEQ", "3 counters were skipped")
     with relay_to(new, b"DW.UNLESSERASED", lambda: new.call("INCRBYFLOAT", "busy", 100)) as address:
         says(replay(file, address), "another client has just changed it; the file has 1.75", "2 counters were skipped")
     assert new.call("MGET", *keys) == ["101.5", "1.75", "1"] and new.call("TTL", "quiet") > 0
-    new.call("DEL", "text")
-    with relay_to(new, b"DW.UNLESSERASED", lambda: new.set("text", "new")) as address:
-        says(replay(file, address, "--only-missing"), "0 keys written")
-    assert new.call("GET", "text") == "new"
+    new.call("DEL", "text", "count", "hash", "scores")
+    with relay_to(new, b"DW.UNLESSERASED", lambda: new.pipeline("MSET text new count 7", "HSET hash f new", "ZADD scores 2 m")) as address:
+        replay(file, address, "--only-missing")
+    assert new.pipeline("MGET text count", "HMGET hash f g", "ZSCORE scores m") == [["new", "7"], ["new", "old"], "2"]
+
+
+def an_integer_that_changes_during_the_replay_is_left_alone(old, new):
+    keys = ("added", "deleted", "fraction")
+    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 9999", *(f"SET {key} 100" for key in keys))
+    file = diverge(old.stop(), new, lambda node: [node.pipeline(f"DECRBY {key} 10", f"EXPIRE {key} 9999") for key in keys])
+    with relay_to(new, b"DW.UNLESSERASED", lambda: new.pipeline("INCR added", "DEL deleted", "INCRBYFLOAT fraction 0.5")) as address:
+        says(replay(file, address), "3 counters were skipped")
+    assert new.call("MGET", *keys) == ["101", None, "100.5"]
 
 
 def a_prepared_transaction_is_applied_once(old, new):
@@ -132,6 +141,7 @@ def the_replay_of_a_copy_writes_the_other_keys_of_a_transaction(old, new):
     replay_after_erasure(old, new, uses_copy=True)
 
 
-play(a_write_during_the_replay_is_not_overwritten, a_prepared_transaction_is_applied_once, a_collection_that_has_passed_through_an_erased_name_is_not_deleted,
+play(an_integer_that_changes_during_the_replay_is_left_alone,
+     a_write_during_the_replay_is_not_overwritten, a_prepared_transaction_is_applied_once, a_collection_that_has_passed_through_an_erased_name_is_not_deleted,
      counters_of_format_1_are_not_overwritten, counters_that_are_logged_whole_are_not_overwritten,
      a_purge_keeps_the_other_keys_of_a_transaction, the_replay_of_a_copy_writes_the_other_keys_of_a_transaction)
