@@ -144,6 +144,35 @@ static int delete_restored_keys(struct cleanup *c) {
   return rc;
 }
 
+/* ---- prepared transactions that another cluster's erasure finds ------------------------------------- */
+
+struct holder_search {
+  struct cleanup *c;
+  const dw_prepared *prepared;
+  struct erasure *found;
+};
+
+static int find_remote_erasure(void *arg, const dw_lock *l) {
+  struct holder_search *s = arg;
+  struct erasure *r = NULL;
+  const int rc = l->is_range ? DW_OK : erasure_set_match(s->c->set, l->key.data, l->key.size, &r);
+  if (r && r->remote && !r->earlier_peers && s->prepared->prepared_ms <= r->recorded_ms) s->found = r;
+  return rc;
+}
+
+/* Its commit would count as a later write, so the first pass reports the key. The purge must wait for its end. */
+static int visit_prepared(void *arg, const dw_prepared *p) {
+  struct holder_search s = {.c = arg, .prepared = p};
+  const int rc = dw_prepared_locks(s.c->e, NULL, &p->id, find_remote_erasure, &s);
+  if (rc || !s.found) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  if (s.c->offline) return dw_prepared_abort(s.c->e, NULL, &p->id, DW_PREPARED_FORCE, NULL);
+  if (s.found->stage == ERASURE_RECEIVED)
+    s.found->kept_keys++;
+  else
+    cleanup_postpone(s.c, s.found->recorded_lsn, "a prepared transaction that holds one of the keys");
+  return DW_OK;
+}
+
 /* ---- the elements of large collections ------------------------------------------------------------- */
 
 static int visit_element(void *c, struct slice key, struct slice value) {
@@ -183,7 +212,7 @@ static int visit_owner(void *arg, struct slice id, struct slice owner) {
   if (owner.n <= 1) return DW_OK;
   int rc = find_stored(c, owner.data[0], (struct slice){owner.data + 1, owner.n - 1}, &id);
   if (rc != DW_NOT_FOUND) return rc;
-  if (!c->restoring && collection_may_be_unfinished(id, c->unfinished_bound, &began)) {
+  if (!c->offline && collection_may_be_unfinished(id, c->unfinished_bound, &began)) {
     cleanup_postpone(c, began + 1, "a long command that began before the erasure");
     return DW_OK;
   }
@@ -327,7 +356,7 @@ static int run_pass(struct cleanup *c, int (*pass)(struct cleanup *)) {
 }
 
 static int delete_older(struct cleanup *c) {
-  const int rc = c->restoring ? delete_restored_keys(c) : DW_OK;
+  const int rc = c->restoring ? delete_restored_keys(c) : prepared_each(c->e, NULL, visit_prepared, c);
   return rc ? rc : linked_delete_older(c);
 }
 
@@ -355,6 +384,7 @@ static int delete_other_records(struct cleanup *c) {
 }
 
 int cleanup_other_records(struct cleanup *c) {
-  const int rc = run_pass(c, linked_delete_older_of_others);
+  int rc = c->restoring ? DW_OK : prepared_each(c->e, NULL, visit_prepared, c);
+  if (rc == DW_OK) rc = run_pass(c, linked_delete_older_of_others);
   return rc ? rc : run_pass(c, delete_other_records);
 }

@@ -36,11 +36,15 @@ struct concurrent_erasures {
   bool by_clocks;     /* in and out: an erasure that is applied is known to come from another timeline */
 };
 
-/* For a restored primary that has no other user. Applies the erasures that it lacks, and counts them and their keys.
- * *keys is UINT64_MAX if one came from a linked cluster, because those keys are not counted. `concurrent` may be NULL.
- * The caller must then rewrite the store and drop the log. */
+struct reapplied_erasures {
+  uint64_t count;
+  uint64_t keys;      /* UINT64_MAX if one came from a linked cluster, because those keys are not counted */
+  bool keeps_records; /* an open erasure cannot remove some records of linked counters yet */
+};
+/* For a restored primary that has no other user. Applies the erasures that it lacks or has not finished. `concurrent`
+ * may be NULL. The caller must then rewrite the store and drop the log. */
 int erasures_reapply(dw_engine *, const struct erasure_set *later, struct concurrent_erasures *concurrent,
-                     uint64_t *applied, uint64_t *keys);
+                     struct reapplied_erasures *);
 
 /* ---- for replication ------------------------------------------------------------------------------- */
 

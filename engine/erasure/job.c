@@ -325,7 +325,7 @@ static int find_missing(dw_engine *e, const struct erasure_set *archived, struct
     if ((rc = erasure_get(&k, &r.id, &stored, &closed)) != DW_NOT_FOUND) continue;
     r.stage = ERASURE_RECEIVED;
     r.keys = r.purged_ms = r.cleaned_lsn = r.purged_lsn = 0;
-    r.linked = false; /* the other clusters have it already, and must not keep it open here */
+    r.linked &= !r.remote; /* the other clusters may lack this cluster's own erasure */
     rc = erasure_set_add(out, &r);
   }
   dw_snapshot_destroy(k.snapshot);
@@ -361,7 +361,7 @@ static int load_up_to(dw_engine *e, enum erasure_stage stage, struct erasure_set
 
 /* The restored data may be from the middle of an erasure, and the node may never be started. The erasure stays open, so
  * a node that is started cleans again once the linked clusters have deleted the keys. */
-static int clean_unfinished(dw_engine *e) {
+static int clean_unfinished(dw_engine *e, bool *keeps_records) {
   struct erasure_set set = {0};
   struct cleanup c = {.e = e, .set = &set, .offline = true, .now_ms = UINT64_MAX};
   int rc = reopen_if_replies_remain(e);
@@ -369,32 +369,33 @@ static int clean_unfinished(dw_engine *e) {
   if (rc == DW_OK) rc = carry_out(&c, ERASURE_DELETE);
   if (rc == DW_OK) rc = load_up_to(e, ERASURE_DELETED, &set);
   if (rc == DW_OK && erasure_set_count(&set)) rc = cleanup_other_records(&c);
+  *keeps_records = c.waiting.text[0] != 0;
   buf_free(&set.bytes);
   return rc;
 }
 
 int erasures_reapply(dw_engine *e, const struct erasure_set *later, struct concurrent_erasures *concurrent,
-                     uint64_t *applied, uint64_t *keys) {
+                     struct reapplied_erasures *out) {
   struct erasure_set set = {0};
   struct later_writes writes = {.erasures = &set, .tag = engine_value_tag(e)};
   struct cleanup c = {.e = e, .set = &set, .restoring = true, .offline = true, .later = &writes};
-  int rc = clean_unfinished(e);
+  int rc = clean_unfinished(e, &out->keeps_records);
   if (rc == DW_OK) rc = find_missing(e, later, &set);
   if (rc == DW_OK && concurrent) rc = add_concurrent(e, concurrent, &writes);
   if (rc == DW_NOT_FOUND) { /* applying the concurrent ones could now delete later writes */
     set.bytes.len = writes.notes.len = 0;
     rc = find_missing(e, later, &set);
   }
-  *applied = erasure_set_count(&set);
-  if (rc == DW_OK && *applied) rc = engine_upgrade(e, true, NULL);
-  if (rc == DW_OK && *applied)
+  out->count = erasure_set_count(&set);
+  if (rc == DW_OK && out->count) rc = engine_upgrade(e, true, NULL);
+  if (rc == DW_OK && out->count)
     rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_insert, &set}, NULL);
   if (rc == DW_OK) rc = carry_out(&c, ERASURE_DELETE);
-  for (size_t i = 0; i < *applied; i++) erasure_set_at(&set, i)->stage = ERASURE_DELETED;
+  for (size_t i = 0; i < out->count; i++) erasure_set_at(&set, i)->stage = ERASURE_DELETED;
   if (rc == DW_OK) rc = carry_out(&c, ERASURE_CLEAN);
-  *keys = 0;
-  for (size_t i = 0; i < *applied && *keys != UINT64_MAX; i++)
-    *keys = erasure_set_at(&set, i)->remote ? UINT64_MAX : *keys + erasure_set_at(&set, i)->keys;
+  out->keys = 0;
+  for (size_t i = 0; i < out->count && out->keys != UINT64_MAX; i++)
+    out->keys = erasure_set_at(&set, i)->remote ? UINT64_MAX : out->keys + erasure_set_at(&set, i)->keys;
   if (concurrent) concurrent->keys_kept = c.kept;
   later_writes_free(&writes);
   buf_free(&set.bytes);

@@ -234,6 +234,8 @@ static bool may_hold_erased_data(const struct removal *x, const struct erasure *
   bool has_value = false;
   if (r->cleaned_lsn) return false;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++) {
+    const bool is_later_delete = e->kind == MERGE_TOMBSTONE && hybrid_time_ms(e->time) > r->requested_ms;
+    if (is_later_delete && e->origin.cluster == own && !l->shown.exists) return true; /* its record keeps the name */
     if (e->kind != MERGE_VALUE && e->kind != MERGE_FOLDED) continue;
     if (e->origin.cluster == own || r->source_lost_commits || hybrid_time_ms(e->time) < r->requested_ms) return true;
     has_value = true;
@@ -410,6 +412,21 @@ static int drop_older_losers(struct write_view *v, dw_batch *out, const struct l
   return rc ? rc : merge_save_mark(l->m, v, out);
 }
 
+/* Only the record says which part of another cluster's sums is used up. Without it, that cluster's next step would
+ * bring some of them back. A live erasure accepts that for a counter after a long wait, and reports the key. */
+static bool needs_sums(const struct cleanup *c, const struct loaded *l) {
+  const struct merge_state *s = &l->m->state;
+  const bool has_stopped_waiting = !c->restoring && c->now_ms > l->erasure->recorded_ms + DW_MAX_ABSENCE_MS;
+  const bool matters = l->rule.kind == MERGE_BOUNDED || (l->rule.kind == MERGE_COUNTER && c->offline);
+  if (!has_stopped_waiting || !matters || !l->m->record.sums_n) return false;
+  EACH_ROW(r, &s->progress, ROW_SEEN) {
+    if (r->holder != EVERY_CLUSTER && r->holder != s->cluster && slice_begins(l->key.key, row_prefix(r)) &&
+        !merge_is_forgotten(s, r->holder) && erasure_peer_stage(l->erasure, r->holder) < ERASURE_DELETED)
+      return true;
+  }
+  return false;
+}
+
 /* Every cluster has deleted the keys by now, so their tombstones need not wait for the garbage collection. */
 static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
   struct loaded l;
@@ -420,7 +437,12 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
     return part != LATER_NOTHING && !merge_can_drop(&l.m->record, &l.rule) ? DW_OK : drop_record(l.m, out);
   }
   const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
-  if (!l.shown.exists && older) return drop_record(l.m, out);
+  if (!l.shown.exists && older) {
+    if (!needs_sums(c, &l)) return drop_record(l.m, out);
+    cleanup_postpone(c, l.erasure->recorded_lsn,
+                     "a linked cluster that shares erased stock to return, or to be forgotten");
+    return DW_OK;
+  }
   if (!find_older_loser(&l)) return DW_OK;
   if (c->offline) return drop_older_losers(v, out, &l);
   cleanup_postpone(c, l.erasure->recorded_lsn, "all linked clusters to see a newer value of an erased key");

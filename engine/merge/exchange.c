@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/core/access.h"
+#include "engine/merge/rules/stock.h"
 #include "engine/merge/state.h"
 
 #define ORIGIN_BYTES sizeof(struct merge_origin_bytes)
@@ -284,7 +285,8 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
 
 static bool cancel_dropped(struct merge *m, const struct merge_key *k, const struct merge_filter *source) {
   struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k->key};
-  return merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen);
+  return !stock_builds_on_dropped(&m->joined, &m->incoming, held, &seen) &&
+         merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen);
 }
 
 /* A cluster that pulls from this one may have a version that the source has dropped and that never arrived here. */
@@ -330,7 +332,8 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   if (!record.size && merge_can_drop(&m->record, &rule)) return DW_OK; /* the key is deleted on both sides */
   hybrid_clock_observe(&m->clock, merge_record_time(&m->incoming));
   struct holdings own = {&m->state.progress, m->origin, k.key};
-  bool cancelled = merge_record_remove_dropped(&m->incoming, &m->record, held, &own);
+  bool cancelled = !stock_builds_on_dropped(&m->incoming, &m->record, held, &own) &&
+                   merge_record_remove_dropped(&m->incoming, &m->record, held, &own);
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
   if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
   if (rc == DW_OK && check && (changed || cancelled) && (rc = check(arg, m, &k, &cancelled)) == DW_NOT_FOUND)

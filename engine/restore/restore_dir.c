@@ -457,7 +457,7 @@ static int apply_erasures(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, DW_PRIMARY, &e);
   if (rc) return rc;
-  rc = close_engine(e, erasures_reapply(e, end->erasures, end->concurrent, &end->erasures_applied, &end->keys_erased));
+  rc = close_engine(e, erasures_reapply(e, end->erasures, end->concurrent, &end->erased));
   if (rc == DW_OK) rc = rewrite_store(r);
   return rc ? rc : env_remove_tree(r->env, r->log);
 }

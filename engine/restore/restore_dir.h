@@ -12,13 +12,12 @@
 #ifndef DW_ENGINE_RESTORE_RESTORE_DIR_H
 #define DW_ENGINE_RESTORE_RESTORE_DIR_H
 
+#include "engine/erasure/erasure.h"
 #include "wal/wal.h"
 
 #define RESTORE_DIR_UNFINISHED "restore-unfinished"
 #define RESTORE_DIR_ROUND_BYTES (512u << 20)
 
-struct concurrent_erasures;
-struct erasure_set;
 struct key_ring;
 struct key_source;
 struct restore_dir;
@@ -64,8 +63,7 @@ struct restore_dir_end {
   bool no_commits;  /* in: do not add the commits that start to encrypt the log of a plain cluster */
   const struct erasure_set *erasures;     /* in: those to apply unless the data has them; may be NULL */
   struct concurrent_erasures *concurrent; /* in and out: more of them; may be NULL */
-  uint64_t erasures_applied;              /* out */
-  uint64_t keys_erased;                   /* out: by those erasures; UINT64_MAX if unknown */
+  struct reapplied_erasures erased;       /* out */
   struct buf unapplied;                   /* in: struct erasure_name; out: those that the directory lacks */
   struct buf prepared;                    /* out: the dw_token of each prepared transaction; the caller frees it */
   struct hash128 cluster;                 /* out, like the next two fields */

@@ -98,3 +98,23 @@ int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const 
     if (clusters[i] != self) rc = give(r, w, clusters[i], refill(r, self, clusters[i], even, givers), &moved);
   return rc ? rc : moved ? DW_OK : DW_NOT_FOUND;
 }
+
+static int64_t unmerged_share(const struct merge_record *r, uint64_t cluster, merge_progress_fn merged, void *arg) {
+  uint64_t share = 0;
+  for (const struct merge_sum *s = r->sums; s < r->sums + r->sums_n; s++)
+    if (s->account == cluster && s->lsn > merged(arg, s->origin)) share += sum_amount(s);
+  return (int64_t)share;
+}
+
+bool stock_builds_on_dropped(const struct merge_record *r, const struct merge_record *theirs, merge_progress_fn merged,
+                             void *arg) {
+  for (uint32_t i = 0; i < r->sums_n; i++) {
+    const struct merge_sum *s = &r->sums[i];
+    if (s->account <= MERGE_ACCOUNT_REQUESTS || merge_record_sum_lsn(theirs, s)) continue;
+    const dw_lsn had = merged(arg, s->origin);
+    if (s->lsn <= had) continue;
+    if (s->first_lsn <= had ? !s->reset_steps : !theirs->sums_n && unmerged_share(r, s->account, merged, arg) < 0)
+      return true;
+  }
+  return false;
+}

@@ -21,4 +21,10 @@ int stock_rebalance(struct merge_record *, const struct merge_writer *, const ui
 /* Moves the whole share of a forgotten cluster to the writer. Two clusters must never do this concurrently. */
 int stock_inherit(struct merge_record *, const struct merge_writer *, uint64_t cluster);
 
+/* Returns true if the record has steps that build on sums which another cluster has dropped from its record `theirs`.
+ * `merged` is that cluster's progress. Only a restore that applies an erasure drops sums that are still in use. They
+ * must then all stay, because any part of them would be a wrong amount. */
+bool stock_builds_on_dropped(const struct merge_record *, const struct merge_record *theirs, merge_progress_fn merged,
+                             void *arg);
+
 #endif

@@ -285,7 +285,7 @@ static void say_order(const struct run *r, const struct restore_dir_end *end) {
         "warning: kept %llu erased key%s that this timeline wrote after the erasure. Such a key can still hold older "
         "data, for example after APPEND or EXPIRE; erase it again if it must go",
         (ull)kept, kept == 1 ? "" : "s");
-  if (end->erasures_applied && (end->concurrent->by_clocks || is_abandoned(r)))
+  if (end->erased.count && (end->concurrent->by_clocks || is_abandoned(r)))
     say(r, "warning: an erasure comes from another timeline, so the clocks of two primaries decided which writes came "
            "before it. If they disagreed, newer values of its keys are missing, or erased ones are back");
 }
@@ -356,11 +356,15 @@ static int finish(struct run *r) {
   int rc = r->opt->prove ? DW_OK : load_erasures(r, &erasures, &end);
   end.erasures = &erasures;
   if (rc == DW_OK) rc = restore_dir_finish(r->restore_dir, &end);
-  if (rc == DW_OK && end.keys_erased == UINT64_MAX)
-    say(r, "applied %llu later erasures again, so the restored data lacks their keys", (ull)end.erasures_applied);
-  else if (rc == DW_OK && end.erasures_applied)
-    say(r, "applied %llu later erasure%s again, which deleted %llu key%s", (ull)end.erasures_applied,
-        end.erasures_applied == 1 ? "" : "s", (ull)end.keys_erased, end.keys_erased == 1 ? "" : "s");
+  if (rc == DW_OK && end.erased.keys == UINT64_MAX)
+    say(r, "applied %llu later erasures again, so the restored data lacks their keys", (ull)end.erased.count);
+  else if (rc == DW_OK && end.erased.count)
+    say(r, "applied %llu later erasure%s again, which deleted %llu key%s", (ull)end.erased.count,
+        end.erased.count == 1 ? "" : "s", (ull)end.erased.keys, end.erased.keys == 1 ? "" : "s");
+  if (rc == DW_OK && end.erased.keeps_records)
+    say(r, "warning: an erasure was still waiting for a linked cluster at this point, so the restored files hold the "
+           "names "
+           "and sums of its linked counters. The node removes them once that cluster has the erasure or is forgotten");
   if (rc == DW_OK) say_order(r, &end);
   if (rc == DW_OK) say_unapplied(r, &end.unapplied);
   if (rc == DW_OK) say_prepared(r, &end.prepared);

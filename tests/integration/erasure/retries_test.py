@@ -6,7 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, archive_flags, await_complete, deliver, erase, erasures, pass_tolerance, pull, start_named, token
+from markers import Markers, archive_flags, await_complete, await_reason, deliver, erase, erasures, pass_tolerance, pull, start_named, token
 from nodes import dabbawal, faked_clock
 from processes import await_
 from replays import diverge, relay_to
@@ -120,6 +120,88 @@ def a_restore_to_the_middle_of_an_erasure_has_no_linked_data(here, there):
             shutil.rmtree(records)
 
 
+def link_with_rule(here, there, prefix, rule):
+    """Returns the URL of the first one's archive."""
+    flags = archive_flags(here)
+    start_named(here.start(*flags), there)
+    for node in (here, there):
+        dabbawal("merge", "set", node.resp, prefix, rule)
+    pull(here, there)
+    pull(there, here)
+    return flags[1]
+
+
+def a_restore_keeps_the_sums_that_another_cluster_still_has(here, there):
+    url = link_with_rule(here, there, "stock", "bounded")
+    there.call("INCRBY", "stock", 10)
+    await_("the sale", lambda: here.ask("DECRBY", "stock", 10) == 0)
+    deliver(here, there)
+    dabbawal("link", "pause", there.resp, here.name)
+    erase(here, "stock")
+    archive(here)
+    here.stop().dir = "restored"
+    says(dabbawal("restore", url, here.dir, "--go-on"), "warning: an erasure was still waiting")
+    there.call("INCRBY", "stock", 5)
+    deliver(there, here.start())
+    assert here.call("GET", "stock") == "5"
+
+
+def a_restore_to_an_earlier_point_passes_the_erasure_on(here, there):
+    m, url = Markers(), link_with_rule(here, there, "gone:stock", "bounded")
+    for key, adder, seller in (("gone:stock 1", here, there), ("gone:stock 2", there, here)):
+        adder.call("INCRBY", key, 10)
+        await_("the sale", lambda key=key, seller=seller: seller.ask("DECRBY", key, 10) == 0)
+    deliver(there, here)
+    deliver(here, there)
+    lsn = archive(here)
+    there.set("gone:later", m["value"])
+    dabbawal("link", "pause", there.resp, here.name)
+    pass_tolerance()
+    erase(here, "--prefix", "gone:")
+    dabbawal("backup", url, "--from", here.resp)
+    here.stop().dir = "restored"
+    dabbawal("restore", url, here.dir, "--go-on", "--to-lsn", lsn)
+    there.pipeline(("INCRBY", "gone:stock 1", 5), ("INCRBY", "gone:stock 2", 5))
+    deliver(there, here.start())
+    dabbawal("link", "resume", there.resp, here.name)
+    deliver(here, there)
+    assert [node.call("MGET", "gone:stock 1", "gone:stock 2") for node in (here, there)] == [["5", "5"]] * 2
+    await_complete(here)
+    assert not m.find(here.dir, there.dir)
+
+
+def the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes(here, there):
+    m, txn = Markers(), token()
+    url = link_with_rule(here, there, "gone:home", f"home:{here.name}")
+    here.pipeline(f"SET gone:{m['name']} 1", "MULTI", f"SET gone:home {m['prepared']}", ("DW.PREPARE", txn, "ACCEPTRISK"))
+    deliver(here, there)
+    dabbawal("link", "pause", here.resp, there.name)
+    pass_tolerance()
+    erase(there, "--prefix", "gone:")
+    pass_tolerance()
+    here.call("DEL", f"gone:{m['name']}")
+    dabbawal("link", "resume", here.resp, there.name)
+    await_("the record", lambda: erasures(here))
+    await_reason(here, "a prepared transaction")
+    archive(here)
+    dabbawal("restore", url, "restored")
+    assert not Markers(prepared=m["prepared"]).find("restored") and erasures(here)[0]["kept_keys"] == 2
+    here.call("DW.ABORT", txn, "ACCEPTRISK")
+    erase(there, "--prefix", "gone:")
+    await_complete(there, 2)
+    assert not m.find(here.dir, there.dir)
+
+
+def a_replay_neither_returns_a_reservation_twice_nor_keeps_it_for_ever(old, new):
+    cancelled, replaced = token(), token()
+    old.start("--node-id", 1).pipeline("MSET cancelled 100 replaced 100 held 100", reserve(cancelled, "cancelled"), reserve(replaced, "replaced"))
+    file = diverge(old.stop(), new, lambda node: node.pipeline(
+        ("DW.CANCEL", cancelled), "EXPIRE cancelled 9999", "INCR replaced", "SET replaced 500", reserve(token(), "held"), "EXPIRE held 9999", "PERSIST held"))
+    said = dabbawal("diverged", "replay", file, "--to", new.resp)
+    assert new.pipeline(("DW.CANCEL", cancelled), ("DW.CANCEL", replaced), "MGET cancelled replaced held")[-1] == ["100", "500", "100"]
+    says(said, "2 counters were skipped")
+
+
 def a_primary_that_cannot_record_reservations_gets_no_write(old, new):
     shared, lost = token(), token()
     old.start("--node-id", 1).pipeline("SET stock 100", reserve(shared))
@@ -132,12 +214,7 @@ def a_primary_that_cannot_record_reservations_gets_no_write(old, new):
 
 
 def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
-    flags = archive_flags(here)
-    start_named(here.start(*flags), there)
-    for node in (here, there):
-        dabbawal("merge", "set", node.resp, "stock", "bounded")
-    pull(here, there)
-    pull(there, here)
+    url = link_with_rule(here, there, "stock", "bounded")
     here.call("INCR", "stock")
     lsn = archive(here)
     shutil.copytree(here.stop().dir, "copy")
@@ -146,13 +223,16 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     deliver(here, there)
     erase(there, "stock")
     await_complete(there)
-    dabbawal("restore", flags[1], "restored", "--to-lsn", lsn)
+    dabbawal("restore", url, "restored", "--to-lsn", lsn)
     assert "stock" not in dabbawal("export", "restored")
     here.stop().dir = "copy"
     assert here.start().call("MGET", "stock", "other") == [None, "kept"]
 
 
-play(a_restore_to_the_middle_of_an_erasure_has_no_linked_data, a_primary_that_cannot_record_reservations_gets_no_write,
+play(a_restore_to_an_earlier_point_passes_the_erasure_on,
+     a_restore_keeps_the_sums_that_another_cluster_still_has, the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes,
+     a_replay_neither_returns_a_reservation_twice_nor_keeps_it_for_ever,
+     a_restore_to_the_middle_of_an_erasure_has_no_linked_data, a_primary_that_cannot_record_reservations_gets_no_write,
      an_erased_reservation_is_not_made_again, replayed_writes_are_not_repeated_whether_or_not_their_keys_are_erased,
      a_clock_that_went_back_does_not_keep_a_reply, a_restore_to_the_middle_of_an_erasure_has_no_replies,
      erased_stock_stops_neither_a_restore_nor_a_copy, a_replay_that_sets_a_counter_counts_each_reservation_once,
