@@ -2,7 +2,7 @@
  * message encodes to the bytes that it was read from. */
 #include "engine/erasure/links.h"
 #include "fuzz/support/fuzz.h"
-#include "replication/links/link_message.h"
+#include "replication/links/link_compression.h"
 #include "replication/links/link_prefixes.h"
 
 static void check_prefixes(dw_bytes encoded) {
@@ -19,6 +19,24 @@ static void check_history(dw_bytes history) {
   const int rc = erasure_link_create(NULL, 1, history, &l);
   CHECK(rc == DW_OK || rc == DW_CORRUPT || rc == DW_INVALID);
   erasure_link_destroy(l);
+}
+
+/* The input is tried as a frame, and as the content of one. */
+static void check_compression(dw_bytes bytes) {
+  static struct link_compression compression;
+  struct link_message m = {.frame = bytes};
+  struct buf room = {0}, message = {0};
+  const int rc = link_decompress(&compression, &m, &room);
+  CHECK(rc == DW_OK || rc == DW_CORRUPT || rc == DW_UNSUPPORTED);
+  CHECK(link_bytes_keep(&message, bytes) == DW_OK);
+  link_compress(&compression, &message);
+  if (message.len < bytes.size) {
+    CHECK(link_message_decode(message.data, message.len, &m) == DW_OK && m.type == LINK_COMPRESSED);
+    (void)link_decompress(&compression, &m, &room);
+    CHECK(link_bytes_equal(bytes, (dw_bytes){room.data, bytes.size}));
+  }
+  buf_free(&room);
+  buf_free(&message);
 }
 
 static void check_message(dw_bytes bytes) {
@@ -41,5 +59,6 @@ static void check_message(dw_bytes bytes) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   check_message((dw_bytes){data, size});
   check_prefixes((dw_bytes){data, size});
+  check_compression((dw_bytes){data, size});
   return 0;
 }

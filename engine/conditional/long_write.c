@@ -72,7 +72,8 @@ int write_view_step(struct write_view *v) {
 /* ---- locks ----------------------------------------------------------------------------------------- */
 
 /* Byte 6 tells the two kinds of holder apart. It is 0 here, and has the UUID's version in a prepared transaction's id.
- * In a wait for a slot, `age` is the number of slots that the write may use. */
+ * In a wait for a slot, `age` is the number of slots that the write may use, and in one for the trigger its `wakeups`.
+ */
 dw_token long_write_token(enum long_wait kind, uint64_t age) {
   dw_token t = {.bytes[7] = (uint8_t)kind};
   put_u64(t.bytes + 8, age);
@@ -86,6 +87,7 @@ enum long_wait long_wait_of(const dw_token *holder) {
 bool long_wait_goes_on(const dw_engine *e, const dw_token *holder) {
   const struct long_writes *l = long_writes_of(e);
   const enum long_wait kind = long_wait_of(holder);
+  if (kind == LONG_WAIT_FOR_TRIGGER) return engine_write_trigger(e)->wakeups == get_u64(holder->bytes + 8);
   if (kind == LONG_WAIT_FOR_SLOT) return l->running >= get_u64(holder->bytes + 8);
   EACH_WRITE(w, l) {
     if (w->age == get_u64(holder->bytes + 8) && !(kind == LONG_WAIT_FOR_LOCK ? w->released : w->finished)) return true;

@@ -67,7 +67,13 @@ bool long_writes_search(struct write_view *, key_lock_match_fn, const void *arg,
 /* ---- for waiting requests (lock_waits.h) ----------------------------------------------------------- */
 
 /* What a request's lock_holder stands for, if it is not a prepared transaction. */
-enum long_wait { LONG_WAIT_NONE, LONG_WAIT_FOR_LOCK, LONG_WAIT_FOR_OWN_WORKER, LONG_WAIT_FOR_SLOT };
+enum long_wait {
+  LONG_WAIT_NONE,
+  LONG_WAIT_FOR_LOCK,
+  LONG_WAIT_FOR_OWN_WORKER,
+  LONG_WAIT_FOR_SLOT,
+  LONG_WAIT_FOR_TRIGGER
+};
 enum long_wait long_wait_of(const dw_token *holder);
 REQUIRES_MU bool long_wait_goes_on(const dw_engine *, const dw_token *holder); /* requires the log role */
 

@@ -162,7 +162,12 @@ static void build_block(dw_engine *e, struct long_write *w) {
 
 void long_write_work(dw_engine *e, struct long_write *w) {
   C_LOCALE_GUARD;
-  struct write_view v = {.e = e, .turn = &w->turn, .lsn = w->turn.written + 1, .out = &w->out, .worker = w};
+  struct write_view v = {.e = e,
+                         .turn = &w->turn,
+                         .lsn = w->turn.written + 1,
+                         .out = &w->out,
+                         .locking.releases = w->commits_prepared,
+                         .worker = w};
   if (w->locks.hashes.count) w->rc = await_applied(&v, w->awaited_lsn); /* the leader has locked a key for it */
   if (w->rc == DW_OK && w->work) w->rc = w->work(w->arg, &v, &w->out);
   w->read_locks_bytes = w->locks.locks.len;

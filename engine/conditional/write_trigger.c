@@ -137,6 +137,22 @@ int write_trigger_expect(struct write_view *v, uint64_t records) {
   return v->trigger_records ? DW_OK : dw_fail(DW_WOULD_BLOCK, "this write must move to a worker");
 }
 
+bool write_trigger_may_wait(const struct write_view *v, uint64_t limit_ns) {
+  if (v->worker || v->woken_by || v->request->long_write) return false;
+  return v->turn->now_ns < v->request->queued_ns + least(limit_ns, v->request->timeout_ns / 2);
+}
+
+int write_trigger_wait(struct write_view *v) {
+  const dw_token holder = long_write_token(LONG_WAIT_FOR_TRIGGER, engine_write_trigger(v->e)->wakeups);
+  return write_view_await_holder(v, &holder);
+}
+
+void write_trigger_wake(struct write_view *v) {
+  if (v->worker) return;
+  engine_write_trigger(v->e)->wakeups++;
+  engine_key_locks(v->e)->released = true;
+}
+
 int write_trigger_adopt(struct write_view *v, const struct long_write *w) {
   struct write_trigger *t = engine_write_trigger(v->e);
   const struct wal_commit added = {.op_count = w->out.ops - w->decided_ops,

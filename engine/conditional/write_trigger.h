@@ -35,6 +35,8 @@ struct trigger_ops {
    * also get copies of the write's operations. Only those for which `owns_op` returns true are logged. */
   int (*run)(struct write_view *, const struct triggering_write *, dw_batch *out);
   bool (*owns_op)(const struct wal_op *);
+  /* Returns the error for a write whose write_trigger_wait was cut short. Runs with the commit mutex. */
+  int (*waited_in_vain)(void);
   /* Appends the operations of a worker to `out`, and completes what needs the commit's LSN. It may run repeatedly. */
   int (*adopt)(struct write_view *, const void *worker_state, const struct wal_commit *, dw_batch *out);
   void (*free_worker_state)(void *); /* any thread; accepts NULL */
@@ -45,6 +47,7 @@ struct write_trigger {
   bool loaded;                   /* the module's settings match the log */
   bool in_use;                   /* the log has settings, or may have */
   bool internal;                 /* the current write is the module's own, so the trigger does not run */
+  uint64_t wakeups;              /* the number of calls of write_trigger_wake */
 };
 struct write_trigger *engine_write_trigger(const dw_engine *);
 
@@ -52,13 +55,19 @@ struct write_trigger *engine_write_trigger(const dw_engine *);
 
 bool write_view_has_trigger(struct write_view *, const void *key, size_t klen);
 /* Returns the error with which the trigger would refuse an increment of the key. For a decide function that must know
- * this in advance, or whose increment is a fraction. */
+ * this in advance, or whose increment is a fraction. DW_CONFLICT means that the refusal is temporary. */
 int write_view_check_increment(struct write_view *, const void *key, size_t klen, bool is_fraction);
 
 /* ---- for the module -------------------------------------------------------------------------------- */
 
 /* For `run`, before it reads this many records. Pass an error on; the write may then move to a worker. */
 int write_trigger_expect(struct write_view *, uint64_t records);
+/* For `run`, instead of a refusal that may soon end. The first returns true if the write is in the leader, and is
+ * younger than the limit and half of its timeout. The second returns an error to pass on. The write is then decided
+ * again after the next write_trigger_wake, which the module must call soon. That does nothing on a worker. */
+bool write_trigger_may_wait(const struct write_view *, uint64_t limit_ns);
+int write_trigger_wait(struct write_view *);
+void write_trigger_wake(struct write_view *);
 /* In the leader, makes the write wait if a worker has the module's lock. A worker takes the lock, and waits until the
  * store has all earlier writes. Pass an error on. */
 int write_trigger_lock(struct write_view *);

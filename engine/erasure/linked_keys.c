@@ -49,25 +49,13 @@ static bool has_own_writes(const struct merge_state *s, uint64_t cluster) {
   return false;
 }
 
-static int has_links(const struct keyspace *k, bool *any) {
-  struct value_head head;
-  struct buf count = {0};
-  const struct slice key = {(const uint8_t *)MERGE_LINK_COUNT_KEY, strlen(MERGE_LINK_COUNT_KEY)};
-  const int rc = keyspace_get(k, NS_CLUSTER, key, &head, &count);
-  *any = rc == DW_OK && count.len && count.data[0];
-  buf_free(&count);
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
 int linked_clusters(dw_engine *e, dw_snapshot *snapshot, struct erasure_cluster others[ERASURE_MAX_CLUSTERS],
                     size_t *count) {
   const struct keyspace k = {.snapshot = snapshot};
   struct merge_state s = {0};
-  bool pulls = false;
-  int rc = merge_state_read(e, &k, &s);
-  if (rc == DW_OK && s.any_linked) rc = has_links(&k, &pulls);
+  const int rc = merge_state_read(e, &k, &s);
   EACH_ROW(r, &s.progress, ROW_NAME) {
-    if (!pulls || *count == ERASURE_MAX_CLUSTERS || r->holder == s.cluster || merge_is_forgotten(&s, r->holder))
+    if (!s.pulls || *count == ERASURE_MAX_CLUSTERS || r->holder == s.cluster || merge_is_forgotten(&s, r->holder))
       continue;
     others[*count] = (struct erasure_cluster){.id = r->holder, .unreachable = !has_own_writes(&s, r->holder)};
     memcpy(others[(*count)++].name, r->name, sizeof r->name);

@@ -18,6 +18,7 @@
 #define SPAN_WORK 4u          /* the cost of starting a span, in records */
 #define SPAN_RECORDS 512u     /* the maximum number of records in a span that is added back */
 #define SPAN_GAP 16u          /* this many consecutive records without a TTL end such a span */
+#define HELD_MS 1000u         /* between looks at an expired key that a module holds back */
 #define LOOK_MS 3600000u
 
 /* mu held. */
@@ -87,28 +88,37 @@ static bool take(struct sweep *s) {
 }
 
 struct survivors {
+  dw_engine *e;
   struct sweep *s;
   struct expiry_key seen;  /* the last key scanned */
   struct expiry_span span; /* covers the unexpired keys; empty if its due_ms is 0 */
   uint32_t records, gap;
 };
 
+static bool is_held_back(const struct survivors *l, const struct sweep_record *r) {
+  EACH_MODULE(m) if (m->holds_expiry && m->holds_expiry(l->e, r, l->s->now_ms)) return true;
+  return false;
+}
+
 static bool has_expired(void *arg, const struct sweep_record *r) {
   struct survivors *l = arg;
   expiry_key_make(&l->seen, r->ns, r->key, r->klen);
-  if (deadline_passed(r->deadline_ms, l->s->now_ms)) return true;
+  const bool is_due = deadline_passed(r->deadline_ms, l->s->now_ms);
+  if (is_due && !is_held_back(l, r)) return true;
+  const uint64_t due_ms = is_due ? l->s->now_ms + HELD_MS : r->deadline_ms;
   if (++l->records > SPAN_RECORDS || ++l->gap > SPAN_GAP) return_span(l->s, &l->span);
   if (!r->deadline_ms) return false;
   if (!l->span.due_ms) l->span.first = l->seen, l->span.due_ms = UINT64_MAX, l->records = 0;
-  if (r->deadline_ms < l->span.due_ms) l->span.due_ms = r->deadline_ms;
+  if (due_ms < l->span.due_ms) l->span.due_ms = due_ms;
   l->span.last = l->seen;
   l->gap = 0;
   return false;
 }
 
-static int walk_span(struct sweep *s, struct store *store) {
+static int walk_span(dw_engine *e, struct store *store) {
+  struct sweep *s = e->sweep;
   struct sweep_walk *w = &s->due_walk;
-  struct survivors l = {.s = s};
+  struct survivors l = {.e = e, .s = s};
   struct expiry_key end, next;
   const int rc = sweep_walk(s, store, w, expiry_span_range(&s->span, &end), has_expired, &l);
   s->work += SPAN_WORK;
@@ -131,7 +141,7 @@ int sweep_expired_step(dw_engine *e, struct store *store) {
   struct sweep *s = e->sweep;
   int rc = swap_unknown(s, false) ? read_hints(s, store) : DW_OK;
   if (rc) swap_unknown(s, true);
-  while (rc == DW_OK && s->work < SWEEP_STEP_WORK && take(s)) rc = walk_span(s, store);
+  while (rc == DW_OK && s->work < SWEEP_STEP_WORK && take(s)) rc = walk_span(e, store);
   const uint64_t wasted = s->work > SCANS_PER_EXPIRY * s->useful ? s->work - SCANS_PER_EXPIRY * s->useful : 0;
   s->due_again_ns = engine_now_ns(e) + wasted * WASTED_SCAN_NS + (s->work < SWEEP_STEP_WORK ? GATHER_NS : 0);
   return rc;

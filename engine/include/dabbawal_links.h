@@ -68,7 +68,10 @@ typedef struct {
    * while the link is down or paused. It does not include the network's one-way delay. */
   uint64_t lag_ms;
   uint64_t received_changes, received_bytes, connections, snapshots;
-  uint64_t reserved[8];
+  /* How far the two primaries' clocks were apart at the last message, in either direction. It is exact to within the
+   * network's delay, and 0 if the remote's release does not send its clock. */
+  uint64_t clock_offset_ms;
+  uint64_t reserved[7];
 } dw_link;
 
 /* These four write to the primary, block like dw_write, and have its errors. They do not contact the remote.

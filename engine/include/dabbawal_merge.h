@@ -58,7 +58,10 @@ typedef struct {
   uint64_t clusters;                  /* the other clusters that this one has heard of and not forgotten */
   uint64_t conflicts, conflict_bytes; /* in the conflict log now */
   uint64_t conflicts_total;           /* ever logged */
-  uint64_t reserved[8];
+  /* 1 if the cluster may have lost writes, and has not caught up with all linked clusters. Until then, writes to its
+   * `home` keys and sales of `bounded` stock can fail with DW_CONFLICT. */
+  uint64_t recovering;
+  uint64_t reserved[7];
 } dw_merge_status;
 DW_API int dw_merge_get_status(dw_engine *, dw_merge_status *); /* on any node */
 

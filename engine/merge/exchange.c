@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/core/access.h"
+#include "engine/merge/recovery.h"
 #include "engine/merge/rules/stock.h"
 #include "engine/merge/state.h"
 
@@ -273,7 +274,9 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   struct merge_visible before, after;
   merge_visible(&m->record, &rule, &before);
   merge_visible(&m->joined, &rule, &after);
-  int rc = merge_key_apply_rule(m, v, out, k);
+  if (rule.kind == MERGE_BOUNDED) write_trigger_wake(v); /* a sale may be waiting for this stock */
+  int rc = recovery_end_refunds(m, v, out, k);
+  if (rc == DW_OK) rc = merge_key_apply_rule(m, v, out, k);
   if (rc == DW_OK && !same_value(&before, &after))
     rc = m->pending_lsn && k->has_field
              ? merge_change_field(&m->unsaved, &(struct keyspace){.log = v, .out = out}, k, rule, &after)
@@ -378,6 +381,7 @@ int merge_incoming_names(struct write_view *v, dw_batch *out, const struct merge
   struct merge *m;
   bool changed = false;
   int rc = merge_begin(v, &m);
+  if (rc == DW_OK) rc = recovery_notice_earlier_life(m, v, out, &source->rows, &changed);
   EACH_ROW(r, &source->rows, ROW_NAME)
   if (rc == DW_OK) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
   if (changed) m->trigger->loaded = false;
@@ -423,11 +427,17 @@ int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress) {
 }
 
 /* What another cluster says about this one may be from a history that this one has lost. */
-static int learn_seen(struct merge_state *s, const struct merge_rows *sent, struct merge_row seen, uint64_t sender,
+static int learn_seen(struct merge *m, const struct merge_rows *sent, struct merge_row seen, uint64_t sender,
                       bool *changed) {
+  struct merge_state *s = &m->state;
+  bool advanced = false;
   if (seen.holder == s->cluster) return DW_OK;
   int rc = learn_dropped(s, sent, &seen, changed);
-  if (rc == DW_OK) rc = merge_rows_raise(&s->progress, &seen, changed);
+  if (rc == DW_OK) rc = merge_rows_raise(&s->progress, &seen, &advanced);
+  *changed |= advanced;
+  if (advanced && contact_note_progress(contact_of(&m->contacts, seen.holder), seen.origin.cluster == s->cluster,
+                                        engine_mono_ns(m->engine)))
+    merge_tasks_rescan(m->engine);
   if (rc || seen.holder != sender || !seen.number) return rc;
   seen.holder = s->cluster;
   return merge_rows_raise(&s->progress, &seen, changed);
@@ -472,10 +482,11 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
     if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
     if (!merge_prefixes_match(p, row_prefix(r))) continue;
     if (r->kind == ROW_SEEN && !merge_agreed_heir(&m->state, r->holder, row_prefix(r)))
-      rc = learn_seen(&m->state, &rows, *r, sender, &changed);
+      rc = learn_seen(m, &rows, *r, sender, &changed);
     if (r->kind == ROW_FORGOTTEN) rc = merge_learn_forgotten(m, v, r, &changed);
     if (r->kind == ROW_RULE) learn_home(&m->state, r, &moved);
   }
+  if (rc == DW_OK) rc = recovery_notice_progress(m, &rows, sender, &changed);
   merge_rows_free(&rows);
   if (changed) merge_remove_forgotten(&m->state, &changed);
   if (changed || moved) m->trigger->loaded = false;

@@ -55,7 +55,9 @@ void merge_remove_forgotten(struct merge_state *s, bool *changed) {
   }
 }
 
-static int forget(struct merge_state *s, uint64_t cluster, uint64_t heir, bool *changed) {
+static int forget(struct merge *m, uint64_t cluster, uint64_t heir, bool *changed) {
+  struct merge_state *s = &m->state;
+  if (!merge_is_forgotten(s, cluster)) merge_forget_time(m->engine, cluster);
   const struct merge_row row = {.kind = ROW_FORGOTTEN, .holder = s->cluster, .origin = {cluster, 0}, .number = heir};
   return merge_rows_raise(&s->progress, &row, changed);
 }
@@ -68,7 +70,7 @@ int merge_learn_forgotten(struct merge *m, struct write_view *v, const struct me
   const bool gives_way = own_heir(s, row->origin.cluster) == s->cluster && row->number > s->cluster;
   int rc = gives_way ? write_view_require_failover_safety(v) : DW_OK;
   if (rc == DW_OK && row->holder != s->cluster) rc = merge_rows_raise(&s->progress, row, changed);
-  return rc ? rc : forget(s, row->origin.cluster, row->number, changed);
+  return rc ? rc : forget(m, row->origin.cluster, row->number, changed);
 }
 
 int merge_refuse_forgotten(const char *name, const char *forgotten) {
@@ -108,7 +110,7 @@ int merge_decide_forget(void *arg, struct write_view *v, dw_batch *out) {
   int rc = merge_begin(v, &m);
   if (rc || merge_is_forgotten(&m->state, cluster) || (rc = check_forgettable(&m->state, f, cluster))) return rc;
   m->trigger->loaded = false;
-  if ((rc = forget(&m->state, cluster, m->state.cluster, &changed))) return rc;
+  if ((rc = forget(m, cluster, m->state.cluster, &changed))) return rc;
   merge_remove_forgotten(&m->state, &changed);
   return merge_save_progress(m, out);
 }

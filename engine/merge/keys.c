@@ -117,7 +117,7 @@ int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const
   const struct merge_writer writer = merge_writer_of(m, v);
   int rc = m->stored.len ? DW_OK : cover_dropped(m, k->key);
   if (rc == DW_OK && rule.kind == MERGE_BOUNDED && update->kind == MERGE_ADD && update->delta < 0)
-    rc = shares_prepare_sale(m, v, 0 - (uint64_t)update->delta);
+    rc = shares_prepare_sale(m, v, k->key, 0 - (uint64_t)update->delta);
   if (rc == DW_OK) rc = merge_update(&m->record, &rule, &writer, update);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }

@@ -3,10 +3,12 @@
 #include "engine/collections/changes.h"
 #include "engine/collections/map.h"
 #include "engine/commit/batch.h"
+#include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/expiry/swept.h"
 #include "engine/feed/filter.h"
+#include "engine/merge/recovery.h"
 #include "engine/merge/state.h"
 #include "engine/txn/counter.h"
 
@@ -60,6 +62,14 @@ static int check_home(const struct merge_state *s, struct slice key) {
                  merge_printable(row_prefix(r)).text, r->name);
 }
 
+/* The commit of a prepared transaction was promised, so it is not refused. */
+static int check_may_write(struct local *l, struct slice key) {
+  const struct merge_state *s = &l->m->state;
+  const int rc = check_home(s, key);
+  if (rc || !s->recovery.is_needed || merge_rule_of(s, key).kind != MERGE_HOME) return rc;
+  return write_view_locking(l->view)->releases ? DW_OK : recovery_check(l->m, key, "write as a home");
+}
+
 /* Two clusters that raise 5 to 6 write equal values, so a rule that picks one would lose a step without a conflict. */
 static int check_increment(const struct merge_state *s, struct slice key, bool is_fraction) {
   const enum merge_rule_kind kind = merge_rule_of(s, key).kind;
@@ -72,10 +82,11 @@ static int check_increment(const struct merge_state *s, struct slice key, bool i
 }
 
 static int check_key_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
-  const struct merge_state *s = &merge_of(write_view_engine(v))->state;
+  const struct merge *m = merge_of(write_view_engine(v));
   const struct slice name = {key, klen};
-  const int rc = check_home(s, name);
-  return rc ? rc : check_increment(s, name, is_fraction);
+  int rc = check_home(&m->state, name);
+  if (rc == DW_OK) rc = check_increment(&m->state, name, is_fraction);
+  return rc ? rc : recovery_check(m, name, is_fraction ? "write as a home" : "refund a reservation");
 }
 
 /* Makes the view show the current change. */
@@ -214,7 +225,7 @@ static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete
   const struct merge_key k = {.database = database_of_ns(ns), .key = key};
   if (!merge_is_linked(s, key)) return DW_OK;
   if (reason == DELETE_EVICTED) return dw_fail(DW_CONFLICT, "a key that was chosen for eviction is now linked");
-  int rc = check_home(s, key);
+  int rc = reason == DELETE_EXPIRED ? check_home(s, key) : check_may_write(l, key);
   if (rc) return reason == DELETE_EXPIRED ? DW_OK : rc; /* the home's own delete will arrive */
   if (merge_rule_type(merge_rule_of(s, key))) return delete_fields(l, &k);
   if ((rc = load(l, &k)) || !l->m->stored.len) return rc; /* no other cluster knows the key */
@@ -261,7 +272,7 @@ static int apply_change(struct local *l, const struct wal_commit *commit, const 
   if (c->kind == CHANGE_COLLECTION && c->emptied) return delete_key(l, c->ns, c->key, DELETE_REQUESTED);
   int rc = c->kind == CHANGE_COLLECTION && c->old_ns ? delete_key(l, c->old_ns, c->old_key, DELETE_REQUESTED) : DW_OK;
   if (rc || !merge_is_linked(s, c->key)) return rc;
-  if ((rc = check_home(s, c->key)) || (rc = merge_check_value(s, c->key, &c->head, NULL))) return rc;
+  if ((rc = check_may_write(l, c->key)) || (rc = merge_check_value(s, c->key, &c->head, NULL))) return rc;
   const struct merge_key k = {.database = database_of_ns(c->ns), .key = c->key};
   return c->kind == CHANGE_STRING ? put_string(l, &k, c) : change_collection(l, &k, c);
 }
@@ -305,6 +316,11 @@ static bool owns_op(const struct wal_op *op) {
   return op->key[0] >= NS_MERGE_RULES && op->key[0] <= NS_CONFLICTS;
 }
 
+static int waited_in_vain(void) {
+  return dw_fail(DW_TIMEOUT, "nothing was written: this or an earlier write of this client waits for `bounded` stock "
+                             "from another cluster; try again");
+}
+
 const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY,
                                           .lock_ns = NS_MERGE_RULES,
                                           .begin = merge_prepare,
@@ -314,5 +330,6 @@ const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY
                                           .check_increment = check_key_increment,
                                           .run = add_records,
                                           .owns_op = owns_op,
+                                          .waited_in_vain = waited_in_vain,
                                           .adopt = merge_adopt,
                                           .free_worker_state = merge_free_worker};

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "engine/core/cancel_guard.h"
-#include "engine/merge/state.h"
+#include "engine/merge/recovery.h"
 #include "engine/txn/reservations.h"
 
 static int write_settings(dw_engine *e, write_decide_fn decide, void *arg) {
@@ -147,7 +147,10 @@ static int move_home(struct merge *m, struct write_view *v, const struct merge_r
   if (!merge_rows_match(&m->state.settings, ROW_LINKED, row_prefix(row))) return DW_OK;
   row->holder = old->holder + 1;
   if (flags & DW_MERGE_FORCE) return DW_OK;
-  if (old->rule.cluster == m->state.cluster) return write_view_require_failover_safety(v);
+  if (old->rule.cluster == m->state.cluster) {
+    const int rc = recovery_check(m, row_prefix(row), "move a home without force");
+    return rc ? rc : write_view_require_failover_safety(v);
+  }
   return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
                  old->name);
 }
@@ -215,6 +218,7 @@ int dw_merge_get_status(dw_engine *e, dw_merge_status *out) {
   if (rc == DW_OK) rc = merge_state_read(e, &k, &s);
   if (rc == DW_OK) rc = merge_conflict_totals(&k, &t);
   *out = (dw_merge_status){.conflicts = t.last - t.dropped, .conflict_bytes = t.bytes, .conflicts_total = t.last};
+  out->recovering = s.any_linked && s.recovery.is_needed;
   memcpy(out->name, s.name, sizeof out->name);
   EACH_ROW(r, &s.settings, ROW_RULE) out->rules++;
   EACH_ROW(r, &s.settings, ROW_LINKED) out->linked_prefixes++, out->pending_prefixes += !r->number;

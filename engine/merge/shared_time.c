@@ -20,6 +20,22 @@ struct linked_time merge_time(dw_engine *e, uint64_t wall_ms) {
   return time;
 }
 
+uint64_t merge_slowest_ms(dw_engine *e, uint64_t wall_ms) {
+  struct merge *m = merge_of(e);
+  const uint64_t monotonic_ms = env_mono_ms(engine_env(e));
+  pthread_mutex_lock(&m->clock_mu);
+  const uint64_t slowest = linked_clock_slowest(&m->linked_clock, wall_ms, monotonic_ms);
+  pthread_mutex_unlock(&m->clock_mu);
+  return slowest;
+}
+
+void merge_forget_time(dw_engine *e, uint64_t cluster) {
+  struct merge *m = merge_of(e);
+  pthread_mutex_lock(&m->clock_mu);
+  linked_clock_forget(&m->linked_clock, cluster);
+  pthread_mutex_unlock(&m->clock_mu);
+}
+
 uint64_t merge_write_ms(struct write_view *v) {
   return merge_time(write_view_engine(v), write_view_now_ms(v)).ms;
 }

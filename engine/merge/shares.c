@@ -1,25 +1,21 @@
 /* The `bounded` rule in the engine. rules/stock.h decides what moves; this file makes sales and moves safe from
- * failovers and restores. */
+ * failovers, and lets a sale wait for stock. */
 #include <stdio.h>
 
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/merge/recovery.h"
 #include "engine/merge/rules/stock.h"
 #include "engine/merge/tasks.h"
-#include "engine/role/history.h"
-
-/* In NS_CLUSTER: the id of the cluster that may use this cluster's shares. */
-static const struct slice owner_key = {(const uint8_t *)"shares", 6};
-/* In NS_CLUSTER: the epoch of the last gap (history.h) after which this cluster has caught up. */
-static const struct slice gap_key = {(const uint8_t *)"shares-gap", 10};
 
 /* The clusters that take part in a key: this one, and those whose progress includes the key, unless they are forgotten.
  */
 struct sellers {
   uint64_t at[DW_MAX_SHARES];
   size_t n;
+  uint64_t absent; /* as for stock_rebalance */
 };
 
 static void add_seller(struct sellers *all, uint64_t cluster) {
@@ -29,7 +25,7 @@ static void add_seller(struct sellers *all, uint64_t cluster) {
 }
 
 static void find_sellers(const struct merge_state *s, struct slice key, struct sellers *all) {
-  all->n = 0;
+  all->absent = all->n = 0;
   add_seller(all, s->cluster);
   EACH_ROW(r, &s->progress, ROW_SEEN) {
     if (r->holder != EVERY_CLUSTER && slice_begins(key, row_prefix(r))) add_seller(all, r->holder);
@@ -38,100 +34,39 @@ static void find_sellers(const struct merge_state *s, struct slice key, struct s
     if (merge_is_forgotten(s, all->at[i])) all->at[i] = all->at[--all->n];
 }
 
-/* ---- lost history ---------------------------------------------------------------------------------- */
-
-static int compare_owner(void *arg, const struct value_head *head, const char *val, size_t n) {
-  const struct hash128 id = engine_cluster_id(arg);
-  (void)head;
-  return n == sizeof id && memcmp(val, &id, n) == 0 ? DW_OK : DW_STALE;
-}
-
-static int compare_gap(void *epoch, const struct value_head *head, const char *val, size_t n) {
-  (void)head;
-  return n == sizeof(uint64_t) && get_u64(val) == *(const uint64_t *)epoch ? DW_OK : DW_STALE;
-}
-
-/* Returns DW_STALE if this cluster may have lost sales and has not caught up, and DW_NOT_FOUND if no owner is recorded.
- * The owner reveals a restore by a release that did not record gaps. */
-static int check_owner(struct merge *m, struct write_view *v) {
-  int rc = write_view_get(v, NS_CLUSTER, owner_key.data, owner_key.n, compare_owner, m->engine);
-  uint64_t gap = rc ? 0 : history_get(m->engine).gap_epoch;
-  if (!gap) return rc;
-  rc = write_view_get(v, NS_CLUSTER, gap_key.data, gap_key.n, compare_gap, &gap);
-  return rc == DW_NOT_FOUND ? DW_STALE : rc;
-}
-
-static int put_owner(struct merge *m, dw_batch *out) {
-  const struct hash128 id = engine_cluster_id(m->engine);
-  uint8_t gap[sizeof(uint64_t)];
-  put_u64(gap, history_get(m->engine).gap_epoch);
-  const int rc = get_u64(gap) ? batch_put_in(out, NS_CLUSTER, gap_key.data, gap_key.n, gap, sizeof gap) : DW_OK;
-  return rc ? rc : batch_put_in(out, NS_CLUSTER, owner_key.data, owner_key.n, &id, sizeof id);
-}
-
-int shares_note_owner(struct merge *m, struct write_view *v, dw_batch *out) {
-  const int rc = check_owner(m, v);
-  return rc == DW_NOT_FOUND ? put_owner(m, out) : rc == DW_STALE ? DW_OK : rc;
-}
-
-/* Another cluster's progress is recorded only after its changes. So if it has seen a write of the current origin, this
- * cluster has everything that it had received before the gap. */
-static bool caught_up_within(const struct merge *m, struct slice prefix) {
-  EACH_ROW(r, &m->state.progress, ROW_SEEN) {
-    const bool is_other = r->holder != EVERY_CLUSTER && r->holder != m->state.cluster;
-    if (is_other && slice_begins(prefix, row_prefix(r)) &&
-        !merge_rows_seen(&m->state.progress, r->holder, prefix, m->origin))
-      return false;
-  }
-  return true;
-}
-
-/* The sellers can differ only where a rule or a link begins. */
-static bool caught_up(const struct merge *m) {
-  const struct merge_state *s = &m->state;
-  EACH_ROW(r, &s->settings, ROW_RULE) {
-    if (r->rule.kind == MERGE_BOUNDED && !caught_up_within(m, row_prefix(r))) return false;
-  }
-  EACH_ROW(r, &s->progress, ROW_SEEN) {
-    if (merge_rule_of(s, row_prefix(r)).kind == MERGE_BOUNDED && !caught_up_within(m, row_prefix(r))) return false;
-  }
-  return true;
-}
-
-int shares_recover(struct merge *m, struct write_view *v, dw_batch *out, bool *waiting) {
-  const int rc = check_owner(m, v);
-  if (rc != DW_STALE) return rc == DW_NOT_FOUND ? DW_OK : rc;
-  if (caught_up(m)) return put_owner(m, out);
-  *waiting = true;
-  if (merge_origin_compare(m->state.marked, m->origin) != 0) merge_writer_of(m, v); /* a write for the others to see */
-  return DW_OK;
-}
-
 /* ---- sales and moves ------------------------------------------------------------------------------- */
 
-static int check_may_sell(struct merge *m, struct write_view *v) {
-  const int rc = check_owner(m, v);
-  if (rc == DW_STALE)
-    return dw_fail(DW_CONFLICT, "nothing was done: this cluster was restored from a backup, copied or promoted by "
-                                "force, so it cannot sell `bounded` "
-                                "stock until it has caught up with all linked clusters; see `dabbawal link list`");
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
+/* Returns true if the cluster has not confirmed this one's last write. */
+static bool lags(const struct merge *m, uint64_t cluster, struct slice key) {
+  const struct merge_state *s = &m->state;
+  const dw_lsn last = merge_rows_seen(&s->progress, s->cluster, key, s->marked);
+  return merge_rows_seen(&s->progress, cluster, key, s->marked) < greatest(last, m->marked_lsn);
 }
 
-int shares_adopt_sales(struct merge *m, struct write_view *v) {
-  const int rc = check_may_sell(m, v);
-  return rc ? rc : write_view_require_failover_safety(v);
+static int64_t stock_within_reach(struct merge *m, struct slice key) {
+  const uint64_t now_ns = engine_mono_ns(m->engine);
+  uint64_t amount = 0;
+  struct sellers all;
+  find_sellers(&m->state, key, &all);
+  for (size_t i = 0; i < all.n; i++)
+    if (i == 0 || contact_await(contact_of(&m->contacts, all.at[i]), lags(m, all.at[i], key), now_ns))
+      amount += (uint64_t)stock_share(&m->record, all.at[i]);
+  return (int64_t)amount;
 }
 
-int shares_prepare_sale(struct merge *m, struct write_view *v, uint64_t amount) {
-  const int rc = check_may_sell(m, v);
+int shares_prepare_sale(struct merge *m, struct write_view *v, struct slice key, uint64_t amount) {
+  const int rc = recovery_check(m, key, "sell `bounded` stock");
   if (rc) return rc;
   m->sells = true;
   const int64_t share = stock_share(&m->record, m->state.cluster), total = stock_total(&m->record);
   if (share > 0 && amount <= (uint64_t)share) return m->pending_lsn ? DW_OK : write_view_require_failover_safety(v);
-  if (total > 0 && amount <= (uint64_t)total && share + stock_requested(&m->record, m->state.cluster) < (int64_t)amount)
-    merge_tasks_note_shortage(m, (int64_t)amount);
-  return DW_OK; /* merge_update refuses the sale */
+  if (total <= 0 || amount > (uint64_t)total) return DW_OK; /* merge_update refuses the sale */
+  if (share + stock_requested(&m->record, m->state.cluster) < (int64_t)amount)
+    merge_tasks_note_shortage(m, (int64_t)amount - share);
+  if (!write_trigger_may_wait(v, CONTACT_NS) || stock_within_reach(m, key) < (int64_t)amount) return DW_OK;
+  m->sale_waited_ns = engine_mono_ns(m->engine);
+  merge_tasks_look_again(m);
+  return write_trigger_wait(v);
 }
 
 /* Returns a forgotten cluster whose share this cluster should take, or 0. */
@@ -143,20 +78,49 @@ static uint64_t find_inheritance(const struct merge_state *s, struct slice key, 
   return 0;
 }
 
+static bool would_move(const struct merge *m, const struct sellers *all, const struct merge_record *r,
+                       struct merge_record *scratch) {
+  const struct merge_writer trial = {.origin = m->origin, .lsn = UINT64_MAX};
+  return all->n > 1 && (merge_join(scratch, r, r, NULL) ||
+                        stock_rebalance(scratch, &trial, all->at, all->n, all->absent) != DW_NOT_FOUND);
+}
+
 bool shares_should_move(const struct merge *m, struct slice key, const struct merge_record *r,
                         struct merge_record *scratch) {
-  const struct merge_writer trial = {.origin = m->origin, .lsn = UINT64_MAX};
   struct sellers all;
-  if (find_inheritance(&m->state, key, r)) return true;
   find_sellers(&m->state, key, &all);
-  return all.n > 1 &&
-         (merge_join(scratch, r, r, NULL) || stock_rebalance(scratch, &trial, all.at, all.n) != DW_NOT_FOUND);
+  return find_inheritance(&m->state, key, r) || would_move(m, &all, r, scratch);
+}
+
+/* Sets all->absent. Returns true if one of those may still be about to confirm this cluster's last write. */
+static bool find_absent(struct merge *m, struct slice key, struct sellers *all) {
+  const uint64_t now_ns = engine_mono_ns(m->engine);
+  bool may_confirm = false;
+  for (size_t i = 1; i < all->n; i++) {
+    struct contact *c = contact_of(&m->contacts, all->at[i]);
+    const bool is_behind = lags(m, all->at[i], key);
+    if (contact_is_proven(c, is_behind, now_ns)) continue;
+    all->absent |= 1ull << i;
+    may_confirm |= is_behind && contact_await(c, true, now_ns);
+  }
+  return may_confirm;
+}
+
+/* Two clusters whose buyers wait would hand each other their shares for ever. So the one with the lower id keeps its
+ * share meanwhile. Returns true if it leaves out the others for that reason. */
+static bool keep_for_own_sale(const struct merge *m, struct sellers *all) {
+  if (!stock_requested(&m->record, m->state.cluster) || engine_mono_ns(m->engine) > m->sale_waited_ns + CONTACT_NS / 4)
+    return false;
+  for (size_t i = all->n; i-- > 1;)
+    if (all->at[i] > m->state.cluster) all->at[i] = all->at[--all->n];
+  all->absent = UINT64_MAX;
+  return true;
 }
 
 static int request(struct merge *m, struct write_view *v, dw_batch *out, int64_t needed) {
   const bool wrote = m->wrote;
   const struct merge_writer w = merge_writer_of(m, v);
-  const int rc = stock_request(&m->record, &w, needed);
+  const int rc = stock_request(&m->record, &w, stock_share(&m->record, m->state.cluster) + needed);
   if (rc != DW_NOT_FOUND) return rc ? rc : merge_key_store(m, out, &m->record);
   m->wrote = wrote;
   return DW_OK;
@@ -164,16 +128,21 @@ static int request(struct merge *m, struct write_view *v, dw_batch *out, int64_t
 
 int shares_work(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k, int64_t needed) {
   struct sellers all;
-  if (needed) return request(m, v, out, needed);
-  if (!shares_should_move(m, k->key, &m->record, &m->joined)) return DW_OK;
-  int rc = check_owner(m, v);
-  if (rc == DW_STALE) return DW_OK;
-  if (rc == DW_OK || rc == DW_NOT_FOUND) rc = write_view_require_failover_safety(v);
+  if (needed > 0) return request(m, v, out, needed);
+  if (needed == LOOK_AGAIN) write_trigger_wake(v);
+  if (!shares_should_move(m, k->key, &m->record, &m->joined) || recovery_awaited(m, k->key)) return DW_OK;
+  find_sellers(&m->state, k->key, &all);
+  const bool may_change = keep_for_own_sale(m, &all) || find_absent(m, k->key, &all);
+  const uint64_t forgotten = find_inheritance(&m->state, k->key, &m->record);
+  if (!forgotten && !would_move(m, &all, &m->record, &m->joined)) {
+    if (may_change || needed != LOOK_AGAIN) merge_tasks_look_again(m); /* progress arrives a little after changes */
+    return DW_OK;
+  }
+  int rc = write_view_require_failover_safety(v);
   if (rc) return rc;
   const struct merge_writer w = merge_writer_of(m, v);
-  find_sellers(&m->state, k->key, &all);
-  const uint64_t forgotten = find_inheritance(&m->state, k->key, &m->record);
-  rc = forgotten ? stock_inherit(&m->record, &w, forgotten) : stock_rebalance(&m->record, &w, all.at, all.n);
+  rc =
+      forgotten ? stock_inherit(&m->record, &w, forgotten) : stock_rebalance(&m->record, &w, all.at, all.n, all.absent);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 

@@ -10,6 +10,7 @@
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
+#include "engine/merge/recovery.h"
 #include "engine/merge/tasks.h"
 #include "wal/base/minmax.h"
 
@@ -57,7 +58,8 @@ const struct engine_module merge_module = {.state_bytes = sizeof(struct merge),
                                            .init = init,
                                            .destroy = destroy,
                                            .sweep = sweep,
-                                           .pins_key = merge_upkeep_is_linked};
+                                           .pins_key = merge_upkeep_is_linked,
+                                           .holds_expiry = merge_upkeep_holds_expiry};
 
 void merge_state_free(struct merge_state *s) {
   merge_rows_free(&s->settings);
@@ -111,9 +113,21 @@ struct reading {
   struct buf mark;
 };
 
+static int has_links(const struct keyspace *k, bool *any) {
+  struct value_head head;
+  struct buf count = {0};
+  const struct slice key = {(const uint8_t *)MERGE_LINK_COUNT_KEY, strlen(MERGE_LINK_COUNT_KEY)};
+  const int rc = keyspace_get(k, NS_CLUSTER, key, &head, &count);
+  *any = rc == DW_OK && count.len && count.data[0];
+  buf_free(&count);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
 static int read_stored(const struct keyspace *k, struct reading *r) {
   int rc = get_rows(k, NS_MERGE_RULES, &SETTINGS_KEY, &r->state->settings);
   if (rc == DW_OK) rc = get_rows(k, NS_PEER_MARKS, &PROGRESS_KEY, &r->state->progress);
+  if (rc == DW_OK) rc = has_links(k, &r->state->pulls);
+  if (rc == DW_OK) rc = recovery_read(k, &r->state->recovery);
   if (rc == DW_OK && r->absence) rc = merge_absence_read(k, r->absence);
   return rc ? rc : get(k, NS_PEER_MARKS, &MARK_KEY, &r->mark);
 }
@@ -131,6 +145,7 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   if (rc == DW_OK && mark->len >= MARK_BYTES)
     rc = note_mark(s, (struct merge_origin){s->cluster, get_u64(mark->data)}, get_u64(mark->data + 8));
   buf_free(mark);
+  recovery_judge(e, s);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
   EACH_ROW(r, &s->settings, ROW_LINKED) {
@@ -147,7 +162,7 @@ int merge_state_read(dw_engine *e, const struct keyspace *k, struct merge_state 
 
 int merge_state_and_absence_read(dw_engine *e, struct merge_state *s, struct merge_rows *absence) {
   struct reading r = {.state = s, .absence = absence};
-  return finish_reading(e, &r, engine_at_point(e, NULL, 4, read_at_point, &r));
+  return finish_reading(e, &r, engine_at_point(e, NULL, 7, read_at_point, &r));
 }
 
 int merge_state_read_applied(dw_engine *e, struct merge_state *s) {
@@ -193,6 +208,7 @@ int merge_prepare(struct write_view *v) {
   const struct merge_origin origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
   if (merge_origin_compare(origin, m->origin) && (rc = load_clock(m, &k))) return rc;
   m->origin = origin;
+  m->marked_lsn = 0;
   m->trigger->loaded = true;
   m->trigger->in_use = m->state.settings.count != 0;
   return DW_OK;
@@ -255,7 +271,7 @@ int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
   int rc = write_view_require_all_keys(v); /* more keys may be linked now */
   if (rc == DW_OK) rc = write_view_await_matching(v, breaks_lock, &m->state);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
-  if (rc == DW_OK) rc = shares_note_owner(m, v, out);
+  if (rc == DW_OK) rc = recovery_note_owner(m, out);
   if (rc) return rc;
   merge_upkeep_settings_changed(m, write_view_lsn(v));
   return save(m, out, NS_MERGE_RULES, &SETTINGS_KEY, &m->state.settings);
@@ -281,7 +297,7 @@ int merge_save_mark(struct merge *m, struct write_view *v, dw_batch *out) {
   if (!m->wrote || m->pending_lsn) return DW_OK;
   const int rc = merge_origin_compare(m->state.marked, m->origin) ? merge_save_progress(m, out) : DW_OK;
   put_u64(mark, m->origin.id);
-  put_u64(mark + 8, write_view_lsn(v));
+  put_u64(mark + 8, m->marked_lsn = write_view_lsn(v));
   return rc ? rc : batch_put_in(out, NS_PEER_MARKS, &MARK_KEY, 1, mark, sizeof mark);
 }
 

@@ -7,6 +7,7 @@
 #include "engine/core/access.h"
 #include "engine/merge/exchange.h"
 #include "engine/merge/merge.h"
+#include "engine/merge/rules/contacts.h"
 #include "engine/merge/rules/hybrid_clock.h"
 #include "engine/merge/rules/rules.h"
 #include "engine/store/store.h"
@@ -23,6 +24,7 @@ enum merge_row_kind {
   ROW_DROPPED = 'd',   /* no record that was dropped here had a write of `origin` after the LSN `number` */
   ROW_SKIPPED = 'k',   /* a snapshot brought deletes of `origin` within `prefix`, up to `number`, that the log lacks */
   ROW_FORGOTTEN = 'f', /* `holder` has forgotten the cluster of `origin`, and names the heir `number` (forget.c) */
+  ROW_HEARD = 'h', /* `holder` has sent its progress within `prefix` since the gap at the LSN `number` (recovery.c) */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */
@@ -93,6 +95,16 @@ bool merge_name_valid(const char *);
 
 /* ---- state.c --------------------------------------------------------------------------------------- */
 
+/* See recovery.h. */
+struct merge_recovery {
+  bool has_owner; /* this and the next two are stored */
+  struct hash128 owner;
+  uint64_t passed_gap;
+  bool is_needed;      /* stock must wait */
+  bool is_catching_up; /* so must the other rights */
+  dw_lsn gap_lsn;      /* the origins that end after it are known to follow the loss */
+};
+
 /* Zero-initialize it. */
 struct merge_state {
   struct merge_rows settings, progress;
@@ -101,6 +113,8 @@ struct merge_state {
   struct merge_origin marked; /* the origin of the last local write to a linked key */
   bool first_bytes[256];      /* those with which a linked key can begin */
   bool any_linked;
+  bool pulls; /* it has a link; the log leader's copy may be out of date */
+  struct merge_recovery recovery;
 };
 /* Reads the state through the keyspace. */
 int merge_state_read(dw_engine *, const struct keyspace *, struct merge_state *);
@@ -131,6 +145,9 @@ struct merge {
   struct merge_state state;
   struct merge_origin origin;
   struct hybrid_clock clock;
+  dw_lsn marked_lsn;       /* of its last write since `state` was read, or 0 */
+  uint64_t sale_waited_ns; /* when a sale last began or went on to wait for stock */
+  bool warned_of_reservations;
   bool wrote;          /* the current write has used its dot */
   bool sells;          /* on a worker: the write takes `bounded` stock */
   dw_lsn pending_lsn;  /* on a worker: stands for the commit's LSN. It is 0 in the leader */
@@ -138,6 +155,7 @@ struct merge {
   struct merge_record record, incoming, joined, scratch;
   struct buf record_key, stored, encoded, fields;
   struct changed_fields unsaved; /* on a worker */
+  struct contacts contacts;      /* in the leader */
   struct merge_upkeep *upkeep;
   struct merge_tasks *tasks;
   pthread_mutex_t blocked_mu; /* guards the next field; no other lock is taken under it */
@@ -161,6 +179,10 @@ uint64_t merge_upkeep_step(dw_engine *, uint64_t epoch);
 uint64_t merge_tasks_step(dw_engine *, uint64_t epoch);
 /* Returns true if the key was linked at the last step of the upkeep. */
 bool merge_upkeep_is_linked(dw_engine *, const void *key, size_t klen);
+bool merge_upkeep_holds_expiry(dw_engine *, const struct sweep_record *, uint64_t now_ms); /* see modules.h */
+/* shared_time.c: linked_clock_slowest and linked_clock_forget, for any thread. */
+uint64_t merge_slowest_ms(dw_engine *, uint64_t wall_ms);
+void merge_forget_time(dw_engine *, uint64_t cluster);
 
 /* Gets the leader's or the worker's state for a decide function of this folder. The write is then not treated as a
  * local write. It sets the pointer even if it fails. */

@@ -3,9 +3,11 @@
 
 #include <stdlib.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/core/access.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
+#include "engine/merge/recovery.h"
 #include "wal/base/hash.h"
 
 #define QUEUE_MAX_BYTES (4u << 20)
@@ -15,6 +17,7 @@
 #define RESOLUTION_BYTES (4u << 20) /* no further conflict is taken once those in progress are this large */
 #define RESOLVER_STEP_NS 20000000u  /* the job also deletes expired keys, so it yields between slow resolvers */
 #define SCAN_POLL_NS 20000000u
+#define LOOK_AGAIN_NS 250000000u
 #define RETRY_NS 1000000000u
 
 /* A queue holds items of the form  needed:u64 length:u32 record key. */
@@ -22,20 +25,22 @@
 
 struct merge_tasks {
   struct resolver resolver;
-  pthread_mutex_t mu; /* guards `queue`; taken after all other locks */
-  struct buf queue;
+  pthread_mutex_t mu; /* guards the next three; taken after all other locks */
+  struct buf queue, later;
+  uint64_t later_ns;      /* when `later` joins the queue, unless it is empty */
   atomic_bool rescan;     /* some work may be missing from the queue */
-  atomic_bool restored;   /* the cluster waits to catch up after a restore */
-  atomic_bool recovering; /* the progress has changed since it last checked */
+  atomic_bool recovering; /* the progress has changed during a recovery (recovery.h) */
 
   /* Only the log leader uses these. */
   uint64_t state_hash;
+  bool was_waiting; /* for a recovery */
 
   atomic_bool writing; /* if set, the write in progress owns the fields below; otherwise the job does */
   uint64_t epoch, retry_ns;
-  struct buf batch;  /* the items of the next write */
-  size_t batch_done; /* the bytes of those that the write has handled */
-  bool incomplete;   /* the write has left out a move, because followers are missing */
+  struct write_stream stream; /* so that the write never waits behind a sale that needs it */
+  struct buf batch;           /* the items of the next write */
+  size_t batch_done;          /* the bytes of those that the write has handled */
+  bool incomplete;            /* the write has left out a move, because followers are missing */
   bool scanning, scan_waits;
   struct apply_barrier scan_after; /* the scan waits until it has passed */
   struct buf scan_from;
@@ -65,6 +70,7 @@ void merge_tasks_destroy(struct merge *m) {
   pthread_mutex_destroy(&t->mu);
   pthread_mutex_destroy(&t->resolver.mu);
   buf_free(&t->queue);
+  buf_free(&t->later);
   buf_free(&t->batch);
   buf_free(&t->scan_from);
   free_resolutions(t->found);
@@ -113,6 +119,18 @@ void merge_tasks_note_shortage(struct merge *m, int64_t needed) {
   enqueue(m, needed);
 }
 
+/* A refill that is left out is made up for by a request. */
+void merge_tasks_look_again(struct merge *m) {
+  struct merge_tasks *t = m->tasks;
+  const uint64_t now_ns = engine_mono_ns(m->engine);
+  pthread_mutex_lock(&t->mu);
+  const bool first = !t->later.len;
+  if (first) t->later_ns = now_ns + LOOK_AGAIN_NS;
+  if (t->later.len < QUEUE_MAX_BYTES / 4) (void)append_item(&t->later, buf_slice(&m->record_key), LOOK_AGAIN);
+  pthread_mutex_unlock(&t->mu);
+  if (first) sweep_wake(m->engine);
+}
+
 static bool has_tasks(const struct merge_row *rule) {
   return rule->rule.kind == MERGE_BOUNDED || rule->rule.kind == MERGE_SCRIPT;
 }
@@ -124,14 +142,15 @@ void merge_tasks_note_state(struct merge *m) {
   EACH_ROW(r, &m->state.settings, ROW_RULE) {
     if (has_tasks(r)) hash += hash64(r->prefix, r->prefix_n) + r->number;
   }
-  if (!hash) return;
+  if (!hash && !m->state.recovery.is_needed) return;
   EACH_ROW(r, &m->state.settings, ROW_LINKED) hash += r->number + 1;
   EACH_ROW(r, &m->state.progress, ROW_SEEN) hash += r->holder + r->prefix_n;
   EACH_ROW(r, &m->state.progress, ROW_FORGOTTEN) hash += r->holder + r->number + r->prefix_n;
+  EACH_ROW(r, &m->state.progress, ROW_HEARD) hash += r->holder + r->number + r->prefix_n;
   if (hash != t->state_hash) {
     t->state_hash = hash;
     merge_tasks_rescan(m->engine);
-  } else if (atomic_load(&t->restored)) {
+  } else if (m->state.recovery.is_needed) {
     atomic_store(&t->recovering, true);
     sweep_wake(m->engine);
   }
@@ -161,7 +180,8 @@ static int handle_item(struct merge *m, struct write_view *v, dw_batch *out, str
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
   int rc = merge_key_load(m, v, &k);
   if (rc) return rc;
-  if (rule.kind != MERGE_BOUNDED) return resolver_is_needed(&m->state, rule, &m->record) ? take_conflict(m) : DW_OK;
+  if (rule.kind != MERGE_BOUNDED)
+    return resolver_is_needed(&m->state, rule, &m->record) && !recovery_awaited(m, k.key) ? take_conflict(m) : DW_OK;
   rc = shares_work(m, v, out, &k, needed);
   m->tasks->incomplete |= rc == DW_NOT_ENOUGH_FOLLOWERS;
   return rc == DW_NOT_ENOUGH_FOLLOWERS ? DW_OK : rc;
@@ -173,9 +193,10 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   bool waiting = false;
   t->found_n = t->batch_done = 0;
   int rc = merge_begin(v, &m);
-  if (rc == DW_OK) rc = shares_recover(m, v, out, &waiting);
+  if (rc == DW_OK) rc = recovery_step(m, v, out, &waiting);
   if (rc) return rc;
-  if (atomic_exchange(&t->restored, waiting) && !waiting) atomic_store(&t->rescan, true);
+  if (t->was_waiting && !waiting) atomic_store(&t->rescan, true);
+  t->was_waiting = waiting;
   for (size_t i = 0; rc == DW_OK && i < t->ready_n; i++) rc = resolver_write(m, v, out, &t->ready[i]);
   for (unsigned i = 0; rc == DW_OK && i < KEYS_PER_WRITE && t->batch_done < t->batch.len && can_take_conflict(t); i++) {
     const uint8_t *item = t->batch.data + t->batch_done;
@@ -281,7 +302,7 @@ static void run_resolvers(dw_engine *e, const struct merge_state *s) {
   } while (t->run_n < t->ready_n && engine_mono_ns(e) < end_ns);
 }
 
-/* Returns DW_NOT_FOUND if no rule has tasks. */
+/* Returns DW_NOT_FOUND if there is nothing to write. */
 static int prepare_write(dw_engine *e) {
   struct merge_tasks *t = merge_of(e)->tasks;
   struct merge_state s = {0};
@@ -289,7 +310,7 @@ static int prepare_write(dw_engine *e) {
   int rc = merge_state_read_applied(e, &s);
   if (rc == DW_OK && !next_range(&s, (struct slice){0}, first)) {
     t->scanning = false;
-    rc = t->batch.len || t->ready_n ? DW_OK : DW_NOT_FOUND;
+    rc = t->batch.len || t->ready_n || s.recovery.is_needed ? DW_OK : DW_NOT_FOUND;
   }
   if (rc == DW_OK && t->run_n < t->ready_n) run_resolvers(e, &s);
   if (rc == DW_OK && t->scanning && t->batch.len < RECORDS_PER_SCAN * ITEM_HEAD_BYTES) rc = scan(e, &s);
@@ -297,14 +318,19 @@ static int prepare_write(dw_engine *e) {
   return rc;
 }
 
-/* Returns true if there is work. */
-static bool collect_work(dw_engine *e, uint64_t epoch, uint64_t now_ns) {
+/* Returns true if there is work. Otherwise *due_ns is when there may be some. */
+static bool collect_work(dw_engine *e, uint64_t epoch, uint64_t now_ns, uint64_t *due_ns) {
   struct merge_tasks *t = merge_of(e)->tasks;
   const bool retry = t->retry_ns && t->retry_ns <= now_ns;
   if (retry || epoch != t->epoch) atomic_store(&t->rescan, true);
   if (retry) t->retry_ns = 0;
   t->epoch = epoch;
   pthread_mutex_lock(&t->mu);
+  if (t->later.len && t->later_ns <= now_ns) {
+    (void)append_slice(&t->queue, buf_slice(&t->later));
+    buf_free(&t->later);
+  }
+  *due_ns = least(t->later.len ? t->later_ns : UINT64_MAX, t->retry_ns ? t->retry_ns : UINT64_MAX);
   if (!t->batch.len) {
     buf_free(&t->batch);
     t->batch = t->queue;
@@ -334,13 +360,17 @@ uint64_t merge_tasks_step(dw_engine *e, uint64_t epoch) {
   struct merge_tasks *t = merge_of(e)->tasks;
   if (!(engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY) || atomic_load(&t->writing)) return UINT64_MAX;
   const uint64_t now_ns = engine_mono_ns(e);
-  const bool work = collect_work(e, epoch, now_ns), scan_waits = begin_scan(e);
-  if (!work && !t->scanning) return scan_waits ? now_ns + SCAN_POLL_NS : t->retry_ns ? t->retry_ns : UINT64_MAX;
+  uint64_t due_ns;
+  const bool work = collect_work(e, epoch, now_ns, &due_ns), scan_waits = begin_scan(e);
+  if (!work && !t->scanning) return scan_waits ? now_ns + SCAN_POLL_NS : due_ns;
   int rc = prepare_write(e);
   if (rc == DW_NOT_FOUND || (rc == DW_OK && t->run_n < t->ready_n)) return now_ns;
   atomic_store(&t->writing, true);
+  t->stream = (struct write_stream){0};
+  write_source_of_thread.stream = &t->stream;
   if (rc == DW_OK)
     rc = conditional_write_async(e, NULL, NULL, &(struct conditional_write){decide, t}, true, answered, e);
+  write_source_of_thread.stream = NULL;
   if (rc == DW_OK) return UINT64_MAX;
   t->scanning = false;
   finish_write(e, rc);

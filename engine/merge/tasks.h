@@ -12,29 +12,28 @@
 int merge_tasks_create(struct merge *); /* merge_tasks_destroy is safe after a failure */
 void merge_tasks_destroy(struct merge *);
 
-/* The log leader calls these three. */
+/* The log leader calls these. */
 
 /* Queues the key that was loaded last, if its new record needs a move or a resolver. */
 void merge_tasks_note_record(struct merge *, const struct merge_record *);
-/* Queues a request to raise this cluster's share of the key that was loaded last. */
+/* Queues a request to raise this cluster's share of the key that was loaded last by this amount. */
 void merge_tasks_note_shortage(struct merge *, int64_t needed);
+/* Queues the key that was loaded last with LOOK_AGAIN, in a moment. */
+#define LOOK_AGAIN (-1)
+void merge_tasks_look_again(struct merge *);
 /* Call it after the settings or the progress have changed. */
 void merge_tasks_note_state(struct merge *);
 
 /* ---- shares.c: for decide functions ---------------------------------------------------------------- */
 
-/* Records whose shares these are, unless that is known. A restore creates a new cluster id, which then differs. */
-int shares_note_owner(struct merge *, struct write_view *, dw_batch *out);
-/* Call it before taking `amount` from the loaded record. Makes the write safe from failovers, or refuses it. */
-int shares_prepare_sale(struct merge *, struct write_view *, uint64_t amount);
-int shares_adopt_sales(struct merge *, struct write_view *); /* does what a worker has left out of that */
+/* Call it before taking `amount` from the loaded record. Makes the write safe from failovers, makes it wait, or refuses
+ * it. */
+int shares_prepare_sale(struct merge *, struct write_view *, struct slice key, uint64_t amount);
 /* Returns true if this cluster should give away some of the stock. Overwrites `scratch`. */
 bool shares_should_move(const struct merge *, struct slice key, const struct merge_record *,
                         struct merge_record *scratch);
-/* Requests stock if `needed` is not 0, and otherwise moves some. The key must be loaded. */
+/* Requests stock if `needed` is above 0, and otherwise moves some. The key must be loaded. */
 int shares_work(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, int64_t needed);
-/* Lets a restored cluster use its shares once it has caught up. Sets *waiting if it has not. */
-int shares_recover(struct merge *, struct write_view *, dw_batch *out, bool *waiting);
 
 /* ---- resolver.c ------------------------------------------------------------------------------------ */
 

@@ -26,7 +26,8 @@ struct merge_upkeep {
   uint64_t collected; /* the progress_hash when the last pass began, or 0 if another pass is needed */
   struct merge_state state;
   struct merge_origin origin;
-  uint64_t now_ms; /* when the step began */
+  uint64_t now_ms;  /* expiry_ms when the step began */
+  bool lacks_state; /* `state` is not from this epoch. Only the job uses this */
   struct merge_record record;
 
   bool adopting, at_end;
@@ -73,13 +74,26 @@ bool merge_upkeep_is_linked(dw_engine *e, const void *key, size_t klen) {
   return merge_is_linked(&merge_of(e)->upkeep->state, (struct slice){key, klen});
 }
 
+/* Returns the time up to which expired linked keys may be deleted. The delete reaches all clusters, and two of them
+ * cannot tell whose clock is wrong, so the slowest clock decides. */
+static uint64_t expiry_ms(dw_engine *e, uint64_t now_ms) {
+  const struct merge_state *s = &merge_of(e)->upkeep->state;
+  return !s->pulls ? now_ms : s->recovery.is_catching_up ? 0 : merge_slowest_ms(e, now_ms);
+}
+
+bool merge_upkeep_holds_expiry(dw_engine *e, const struct sweep_record *r, uint64_t now_ms) {
+  if (merge_of(e)->upkeep->lacks_state) return true;
+  return merge_upkeep_is_linked(e, r->key, r->klen) && !deadline_passed(r->deadline_ms, expiry_ms(e, now_ms));
+}
+
 /* ---- the write ------------------------------------------------------------------------------------- */
 
 /* Sets *changed if it has changed the progress. */
 static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, bool *changed) {
   struct merge_key k;
   if (!merge_key_parse(record_key, &k)) return DW_OK;
-  struct stability at = {&m->state, &m->upkeep->absence, m->origin, k.key, write_view_now_ms(v)};
+  struct stability at = {&m->state, &m->upkeep->absence, m->origin, k.key,
+                         least(m->upkeep->now_ms, write_view_now_ms(v))};
   struct merge_row unlisted;
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
   char folded[MERGE_NUMBER_BYTES];
@@ -250,8 +264,10 @@ static bool step(dw_engine *e, uint64_t now) {
   dw_snapshot *snapshot = NULL;
   int rc = merge_state_and_absence_read(e, &u->state, &u->absence);
   u->aged = false;
-  u->now_ms = engine_env(e)->ops->wall_ns(engine_env(e)) / MS;
-  if (rc == DW_OK && u->state.any_linked) rc = stability_age(&u->state, &u->absence, u->now_ms, &u->aged);
+  u->lacks_state = rc != DW_OK;
+  const uint64_t wall_ms = engine_env(e)->ops->wall_ns(engine_env(e)) / MS;
+  u->now_ms = expiry_ms(e, wall_ms);
+  if (rc == DW_OK && u->state.any_linked) rc = stability_age(&u->state, &u->absence, wall_ms, &u->aged);
   u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
   const bool idle = rc == DW_OK && !begin_step(u, now);
   if (rc == DW_OK && !idle) rc = dw_snapshot_create(e, NULL, &snapshot);
@@ -284,6 +300,7 @@ uint64_t merge_upkeep_step(dw_engine *e, uint64_t epoch) {
   const bool inherits = applied < engine_inherited_lsn(e);
   if (!changed_at && !inherits && !(engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY)) return UINT64_MAX;
   const uint64_t now = engine_mono_ns(e);
+  u->lacks_state |= u->epoch != epoch && engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY;
   if (inherits) return engine_format(e) > 1 ? now + RETRY_NS : UINT64_MAX;
   if (u->epoch != epoch) {
     u->epoch = epoch;

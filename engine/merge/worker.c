@@ -88,7 +88,7 @@ static int take_progress(struct merge *m, const struct merge_rows *progress) {
 int merge_adopt(struct write_view *v, const void *worker_state, const struct wal_commit *c, dw_batch *out) {
   const struct worker *w = worker_state;
   struct merge *m = merge_of(w->m.engine);
-  int rc = w->m.sells ? shares_adopt_sales(m, v) : DW_OK;
+  int rc = w->m.sells ? write_view_require_failover_safety(v) : DW_OK;
   if (rc == DW_OK && !w->trigger.loaded) rc = take_progress(m, &w->m.state.progress);
   if (rc == DW_OK) rc = append_operations(m, w, c, write_view_lsn(v), out);
   hybrid_clock_observe(&m->clock, w->m.clock.last);

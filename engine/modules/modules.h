@@ -12,6 +12,7 @@
 #include "engine/modules/list.h"
 
 struct retention_in;
+struct sweep_record;
 struct system_record;
 struct wal_block;
 
@@ -39,9 +40,11 @@ struct engine_module {
   void (*retain_log)(dw_engine *, struct retention_in *); /* says which part of the log must stay, or must go */
 
   /* For the sweep job of a primary (expiry/sweep.h). `sweep` returns the monotonic time of its next step, or
-   * UINT64_MAX. A key for which `pins_key` returns true is never evicted. */
+   * UINT64_MAX. A key for which `pins_key` returns true is never evicted. An expired key is not deleted while
+   * `holds_expiry` returns true. */
   uint64_t (*sweep)(dw_engine *, uint64_t epoch);
   bool (*pins_key)(dw_engine *, const void *key, size_t klen);
+  bool (*holds_expiry)(dw_engine *, const struct sweep_record *, uint64_t now_ms);
 
   void (*status)(dw_engine *, dw_status *, size_t size); /* fills its members, as far as they lie within `size` bytes */
 };

@@ -15,6 +15,7 @@
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/key_locks.h"
+#include "engine/conditional/write_trigger.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/txn/reservations.h"
@@ -46,7 +47,7 @@ _Static_assert(GROUP <= DW_MAX_ADDS, "each reservation in a group may be refunde
 struct due_group {
   dw_engine *e;
   uint32_t n;
-  bool skips; /* the scan has left records behind, because a prepared transaction has locked their counter */
+  bool skips; /* the scan has left records behind, because their counter cannot change yet */
   struct due due[GROUP];
 };
 
@@ -70,7 +71,8 @@ static int refund(struct due_group *g, struct write_view *v, dw_batch *out, cons
   if (rc == DW_OK && r.due_ms == d->ms && r.due_ms <= write_view_now_ms(v)) {
     if (r.state != RESERVATION_HELD)
       rc = reservation_forget(out, &r);
-    else if (write_view_is_locked(v, NS_USER, r.key.data, r.key.len))
+    else if (write_view_is_locked(v, NS_USER, r.key.data, r.key.len) ||
+             write_view_check_increment(v, r.key.data, r.key.len, false) == DW_CONFLICT)
       g->skips = true; /* a later pass refunds it */
     else
       rc = reservation_end(g->e, v, out, &r, RESERVATION_EXPIRED, notes);

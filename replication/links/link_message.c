@@ -14,9 +14,9 @@ struct field {
 #define BYTES(name) {FIELD_BYTES, offsetof(struct link_message, name)}
 #define POSITION NUMBER(position.lsn), NUMBER(position.epoch), NUMBER(position.history[0]), \
   NUMBER(position.history[1]), NUMBER(position.history[2]), NUMBER(position.history[3])
-#define TIME NUMBER(time.ms), NUMBER(time.hops)
+#define TIME NUMBER(time.ms), NUMBER(time.hops), NUMBER(time.own_ms)
 
-static const struct field layouts[LINK_ALIVE + 1][20] = {
+static const struct field layouts[LINK_COMPRESSED + 1][20] = {
     [LINK_HELLO] = {NUMBER(version), NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(prefixes),
                     BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
@@ -25,15 +25,18 @@ static const struct field layouts[LINK_ALIVE + 1][20] = {
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},
     [LINK_RECORDS] = {NUMBER(flags), BYTES(to), BYTES(entries)},
     [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries), TIME},
+    [LINK_COMPRESSED] = {BYTES(frame)},
 };
 /* clang-format on */
 
 /* A message of an older release may end before this field. */
 static bool is_optional(const struct field *f) {
-  return f->offset == offsetof(struct link_message, history) || f->offset == offsetof(struct link_message, time);
+  return f->offset == offsetof(struct link_message, history) || f->offset == offsetof(struct link_message, time) ||
+         f->offset == offsetof(struct link_message, time.own_ms);
 }
 
 static bool ends_before(const struct link_message *m, const struct field *f) {
+  if (f->offset == offsetof(struct link_message, time.own_ms)) return !m->time.own_ms;
   return is_optional(f) && !m->time.ms && (f->kind == FIELD_NUMBER || !m->history.size);
 }
 
@@ -93,7 +96,7 @@ int link_message_decode(const void *bytes, size_t n, struct link_message *m) {
   dw_bytes rest = {bytes, n};
   const uint8_t *type = take(&rest, 1);
   if (!type) return damaged();
-  if (*type < LINK_HELLO || *type > LINK_ALIVE)
+  if (*type < LINK_HELLO || *type > LINK_COMPRESSED)
     return dw_fail(DW_UNSUPPORTED, "a link message has the unknown type %u; upgrade this cluster", *type);
   *m = (struct link_message){.type = (enum link_message_type) * type};
   for (const struct field *f = layouts[m->type]; f->kind; f++) {

@@ -1,6 +1,6 @@
 /* The messages between a link's puller and its source. Pure. docs/internals/multi-primary.md has the exchange.
  *
- *   message := type:u8 field*        a number is a u64, a position is six of them, a time is two,
+ *   message := type:u8 field*        a number is a u64, a position is six of them, a time is two or three,
  *                                    and bytes are length:u32 and the bytes
  *   entries := (length:varint key length:varint record)*
  *
@@ -22,11 +22,12 @@ enum link_message_type {
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
-  LINK_WELCOME, /* flags cluster name origin progress position [history [time]] */
-  LINK_REFUSAL, /* flags text: ends the connection */
-  LINK_RECORDS, /* flags to entries: all records from the end of the last answer up to `to` */
-  LINK_CHANGES, /* position end_lsn clock_ms progress entries [time]: whole commits, or none */
-  LINK_ALIVE    /* the source has nothing else to send yet */
+  LINK_WELCOME,   /* flags cluster name origin progress position [history [time]] */
+  LINK_REFUSAL,   /* flags text: ends the connection */
+  LINK_RECORDS,   /* flags to entries: all records from the end of the last answer up to `to` */
+  LINK_CHANGES,   /* position end_lsn clock_ms progress entries [time]: whole commits, or none */
+  LINK_ALIVE,     /* the source has nothing else to send yet */
+  LINK_COMPRESSED /* frame: holds another message (link_compression.h) */
 };
 
 enum link_flags {
@@ -36,7 +37,8 @@ enum link_flags {
   LINK_LAST = 8,         /* RECORDS: it completes the answer to a COMPARE */
   LINK_NOT_PRIMARY = 16, /* REFUSAL: another node of the cluster may accept */
   LINK_CHECKS_ERASURES = 32, /* HELLO: an erasure that is older than the link deletes none of the puller's values */
-  LINK_LOST_COMMITS = 64     /* WELCOME: the source lacks commits that the puller has had from it */
+  LINK_LOST_COMMITS = 64,    /* WELCOME: the source lacks commits that the puller has had from it */
+  LINK_DECOMPRESSES = 128    /* HELLO: the puller accepts LINK_COMPRESSED */
 };
 
 /* A decoded message points into its bytes. Fields that its type does not have are zero. */
@@ -58,7 +60,7 @@ struct link_message {
   struct linked_time time; /* the source's shared time then */
   dw_bytes from, to;       /* keys of merge records; `to` is excluded, and an empty bound is no bound */
   struct hash128 digest;
-  dw_bytes entries, text;
+  dw_bytes entries, text, frame;
 };
 
 int link_message_encode(const struct link_message *, struct buf *out); /* appends. Errors: DW_NO_MEMORY */

@@ -6,6 +6,7 @@
 
 #include "engine/residency/residency.h"
 #include "replication/client/reply_scan.h"
+#include "replication/links/link_compression.h"
 #include "replication/links/link_snapshot.h"
 #include "replication/links/link_source.h"
 #include "replication/links/link_writer.h"
@@ -38,6 +39,7 @@ struct link_puller {
   dw_position snapshot_position;
   struct buf snapshot_progress;
   struct link_writer *writer;
+  struct link_compression compression;
   bool must_write;    /* even without changes */
   dw_lsn written_lsn; /* the position of the newest write */
   uint64_t written_ns, checked_ns;
@@ -134,6 +136,7 @@ void link_puller_destroy(struct link_puller *p) {
   if (!p) return;
   end_comparison(p);
   link_writer_destroy(p->writer);
+  link_compression_free(&p->compression);
   buf_free(&p->residency);
   merge_summary_free(&p->summary);
   free(p);
@@ -146,7 +149,8 @@ static struct link_message hello(struct link_puller *p) {
   engine_identity(p->opt.engine, &self);
   return (struct link_message){.type = LINK_HELLO,
                                .version = LINK_PROTOCOL,
-                               .flags = LINK_CHECKS_ERASURES | (p->place.has_position ? LINK_HAS_POSITION : 0),
+                               .flags = LINK_CHECKS_ERASURES | LINK_DECOMPRESSES |
+                                        (p->place.has_position ? LINK_HAS_POSITION : 0),
                                .cluster = self.cluster_id,
                                .name = {p->summary.name, strlen(p->summary.name)},
                                .origin = link_bytes_of(&p->summary.origin),
@@ -198,6 +202,14 @@ static void begin_stream(struct link_puller *p, const dw_position *position) {
   p->opt.report->state = DW_LINK_CATCHING_UP;
 }
 
+static void note_time(struct link_puller *p, struct linked_time time, uint64_t delay_ms) {
+  const uint64_t wall_ms = env_wall_ms(engine_env(p->opt.engine));
+  if (time.ms) time.ms += delay_ms;
+  if (time.own_ms) time.own_ms += delay_ms;
+  p->opt.report->clock_offset_ms = time.own_ms ? greatest(time.own_ms, wall_ms) - least(time.own_ms, wall_ms) : 0;
+  merge_note_time(p->opt.engine, p->source_cluster, time);
+}
+
 static int take_welcome(struct link_puller *p, const struct link_message *m) {
   struct link_report *r = p->opt.report;
   char source[DW_LINK_NAME_BYTES];
@@ -225,7 +237,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   const int rc = link_writer_create(&o, &p->writer);
   if (rc) return rc;
   p->source_cluster = get_u64(origin.cluster);
-  merge_note_time(p->opt.engine, p->source_cluster, m->time);
+  note_time(p, m->time, 0);
   p->must_write = p->place.has_position && memcmp(&origin, &p->place.origin, sizeof origin) != 0;
   memcpy(r->source, source, sizeof source);
   r->connections++;
@@ -259,8 +271,7 @@ static int take_changes(struct link_puller *p, const struct link_message *m, uin
   struct link_batch *batch = link_writer_batch(p->writer);
   struct link_entry entry;
   const uint64_t sent_ns = earliest_arrival_ns(p, m->clock_ms, now_ns);
-  const uint64_t source_ms = m->time.ms ? m->time.ms + (now_ns - sent_ns) / NS_PER_MS : 0;
-  merge_note_time(p->opt.engine, p->source_cluster, (struct linked_time){source_ms, m->time.hops});
+  note_time(p, m->time, (now_ns - sent_ns) / NS_PER_MS);
   int rc = m->entries.size ? buf_append(&batch->entries, m->entries.data, m->entries.size) : DW_OK;
   if (rc == DW_OK && m->progress.size) rc = link_bytes_keep(&batch->progress, m->progress);
   if (rc) return rc;
@@ -278,17 +289,24 @@ bool link_puller_wants_input(const struct link_puller *p) {
   return !p->writer || !link_writer_is_full(p->writer);
 }
 
+static int take_message(struct link_puller *p, const struct link_message *m, uint64_t now_ns) {
+  if (m->type == LINK_ALIVE) return DW_OK;
+  if (m->type == LINK_REFUSAL) return take_refusal(p, m);
+  if (m->type == LINK_WELCOME && p->stage == AWAITING_WELCOME) return take_welcome(p, m);
+  if (m->type == LINK_RECORDS && p->stage == COMPARING) return take_records(p, m);
+  if (m->type == LINK_CHANGES && p->stage == STREAMING) return take_changes(p, m, now_ns);
+  return dw_fail(DW_CORRUPT, "the source sent a link message that is not valid at this point");
+}
+
 int link_puller_receive(struct link_puller *p, const void *message, size_t n, uint64_t now_ns) {
   struct link_message m;
-  const int rc = link_message_decode(message, n, &m);
-  if (rc) return rc;
+  struct buf room = {0};
   p->opt.report->bytes += n;
-  if (m.type == LINK_ALIVE) return DW_OK;
-  if (m.type == LINK_REFUSAL) return take_refusal(p, &m);
-  if (m.type == LINK_WELCOME && p->stage == AWAITING_WELCOME) return take_welcome(p, &m);
-  if (m.type == LINK_RECORDS && p->stage == COMPARING) return take_records(p, &m);
-  if (m.type == LINK_CHANGES && p->stage == STREAMING) return take_changes(p, &m, now_ns);
-  return dw_fail(DW_CORRUPT, "the source sent a link message that is not valid at this point");
+  int rc = link_message_decode(message, n, &m);
+  if (rc == DW_OK && m.type == LINK_COMPRESSED) rc = link_decompress(&p->compression, &m, &room);
+  if (rc == DW_OK) rc = take_message(p, &m, now_ns);
+  buf_free(&room);
+  return rc;
 }
 
 /* ---- writing --------------------------------------------------------------------------------------- */

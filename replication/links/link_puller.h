@@ -16,6 +16,7 @@ struct link_report {
   dw_lsn merged_lsn, end_lsn; /* in the source's log */
   uint64_t current_ns;        /* the link has all that the source had at this time */
   bool cannot_merge;          /* the last write failed, so a connection does not mean that the link works */
+  uint64_t clock_offset_ms;   /* as in dw_link */
   uint64_t changes, bytes, connections, snapshots;
 };
 uint64_t link_report_lag_ms(const struct link_report *, uint64_t now_ns);

@@ -87,6 +87,7 @@ void link_runner_describe(struct link_runner *r, dw_link *l) {
   l->received_bytes = report.bytes;
   l->connections = report.connections;
   l->snapshots = report.snapshots;
+  l->clock_offset_ms = report.clock_offset_ms;
 }
 
 /* ---- one connection -------------------------------------------------------------------------------- */

@@ -8,6 +8,7 @@
 #include "engine/feed/commit_source.h"
 #include "engine/format/features.h"
 #include "replication/client/reply_scan.h"
+#include "replication/links/link_compression.h"
 #include "replication/links/link_digest.h"
 #include "replication/links/link_records.h"
 #include "replication/links/link_settings.h"
@@ -64,6 +65,7 @@ struct link_source {
   bool sent_end;     /* the last message reported the end of the log */
 
   struct buf entries;
+  struct link_compression compression;
   struct rate_limit limit;
   struct rate_share share;
   uint64_t sent_ns;
@@ -101,6 +103,7 @@ void link_source_destroy(struct link_source *s) {
   merge_filter_destroy(s->known.at_start);
   merge_filter_destroy(s->known.sent);
   merge_summary_free(&s->summary);
+  link_compression_free(&s->compression);
   buf_free(&s->hello_bytes);
   buf_free(&s->request_bytes);
   buf_free(&s->sent_progress);
@@ -499,6 +502,8 @@ int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
   if (!m.type) return s->throttled ? DW_TIMEOUT : DW_OK;
   m.time = time;
   const int rc = link_message_encode(&m, out);
+  if (rc == DW_OK && m.entries.size && s->hello.flags & LINK_DECOMPRESSES && engine_options(s->e)->zstd_level)
+    link_compress(&s->compression, out);
   if (m.type != LINK_ALIVE) rate_limit_charge(&s->limit, &s->share, out->len, now_ns);
   s->sent_ns = now_ns;
   return rc;

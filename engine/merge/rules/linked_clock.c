@@ -17,15 +17,31 @@ static struct source_clock *slot_of(struct linked_clock *c, uint64_t cluster) {
 
 void linked_clock_note(struct linked_clock *c, uint64_t cluster, struct linked_time time, uint64_t monotonic_ms) {
   const bool usable = time.hops < LINKED_CLOCK_MAX_HOPS && time.ms <= hybrid_time_ms(HYBRID_TIME_MAX);
-  *slot_of(c, cluster) = (struct source_clock){cluster, monotonic_ms, {usable ? time.ms : 0, time.hops + 1}};
+  *slot_of(c, cluster) =
+      (struct source_clock){cluster, monotonic_ms, {usable ? time.ms : 0, time.hops + 1, time.own_ms}};
 }
 
 struct linked_time linked_clock_read(const struct linked_clock *c, uint64_t wall_ms, uint64_t monotonic_ms) {
-  struct linked_time fastest = {wall_ms, 0};
+  struct linked_time fastest = {wall_ms, 0, wall_ms};
   for (const struct source_clock *s = c->sources; s < c->sources + c->count; s++) {
     const uint64_t age_ms = monotonic_ms - least(s->monotonic_ms, monotonic_ms);
     if (s->time.ms && age_ms < DW_MAX_ABSENCE_MS && s->time.ms + age_ms > fastest.ms + LINKED_CLOCK_TOLERANCE_MS)
-      fastest = (struct linked_time){s->time.ms + age_ms, s->time.hops};
+      fastest = (struct linked_time){s->time.ms + age_ms, s->time.hops, wall_ms};
   }
   return fastest;
+}
+
+uint64_t linked_clock_slowest(const struct linked_clock *c, uint64_t wall_ms, uint64_t monotonic_ms) {
+  uint64_t slowest = c->count ? wall_ms : 0;
+  for (const struct source_clock *s = c->sources; s < c->sources + c->count; s++) {
+    const uint64_t age_ms = monotonic_ms - least(s->monotonic_ms, monotonic_ms), theirs = s->time.own_ms + age_ms;
+    if (s->time.own_ms && age_ms < DW_MAX_ABSENCE_MS && theirs + LINKED_CLOCK_MAX_OFFSET_MS < wall_ms)
+      slowest = least(slowest, theirs);
+  }
+  return slowest;
+}
+
+void linked_clock_forget(struct linked_clock *c, uint64_t cluster) {
+  for (struct source_clock *s = c->sources; s < c->sources + c->count; s++)
+    if (s->cluster == cluster) s->time.own_ms = 0;
 }

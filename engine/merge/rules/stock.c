@@ -78,7 +78,8 @@ static bool awaits_sale(const struct merge_record *r, const struct merge_writer 
   return requested > changed;
 }
 
-int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const uint64_t *clusters, size_t n) {
+int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const uint64_t *clusters, size_t n,
+                    uint64_t absent) {
   const uint64_t self = w->origin.cluster;
   uint64_t sellers = 1, givers = 1;
   bool moved = false;
@@ -95,7 +96,8 @@ int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const 
   const uint64_t even = positive(stock_total(r)) / sellers;
   for (size_t i = 0; i < n; i++) givers += clusters[i] != self && positive(stock_share(r, clusters[i])) > even;
   for (size_t i = 0; rc == DW_OK && i < n; i++)
-    if (clusters[i] != self) rc = give(r, w, clusters[i], refill(r, self, clusters[i], even, givers), &moved);
+    if (clusters[i] != self && !(absent >> i & 1))
+      rc = give(r, w, clusters[i], refill(r, self, clusters[i], even, givers), &moved);
   return rc ? rc : moved ? DW_OK : DW_NOT_FOUND;
 }
 

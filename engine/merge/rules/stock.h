@@ -16,8 +16,10 @@ int64_t stock_requested(const struct merge_record *, uint64_t cluster);
 int stock_request(struct merge_record *, const struct merge_writer *, int64_t needed);
 /* Moves stock from the writer's share to other clusters: first what they have requested, then enough to refill those
  * that have less than half of an even share. `clusters` lists the clusters that sell this stock, and may include the
- * writer's. Returns DW_NOT_FOUND if nothing moves. Without sales and requests, the moves come to an end. */
-int stock_rebalance(struct merge_record *, const struct merge_writer *, const uint64_t *clusters, size_t n);
+ * writer's. Those whose bit is set in `absent` are not refilled. Returns DW_NOT_FOUND if nothing moves. Without sales
+ * and requests, the moves come to an end. */
+int stock_rebalance(struct merge_record *, const struct merge_writer *, const uint64_t *clusters, size_t n,
+                    uint64_t absent);
 /* Moves the whole share of a forgotten cluster to the writer. Two clusters must never do this concurrently. */
 int stock_inherit(struct merge_record *, const struct merge_writer *, uint64_t cluster);
 

@@ -15,6 +15,8 @@ const struct field_spec merge_fields[] = {
     {FIELD(dw_merge_status, conflict_bytes), METRIC_GAUGE, "conflict_log_bytes", "Size of the conflict log."},
     {FIELD(dw_merge_status, conflicts_total), METRIC_COUNTER, "conflicts_total",
      "Losing values that this cluster has ever logged."},
+    {FIELD(dw_merge_status, recovering), METRIC_GAUGE, "link_recovering",
+     "1 if the cluster may have lost writes, and has not caught up with all linked clusters."},
     {0}};
 
 const struct field_spec link_fields[] = {
@@ -32,6 +34,8 @@ const struct field_spec link_fields[] = {
      "Connections that this node has made for the link."},
     {FIELD_AS(NULL, struct link_summary, snapshots), METRIC_COUNTER, "link_snapshots_total",
      "Snapshots that this node has taken on the link."},
+    {FIELD(struct link_summary, clock_offset_ms), METRIC_SECONDS, "link_clock_offset_seconds",
+     "How far the remote primary's clock is from this node's, in either direction."},
     {0}};
 
 static void summarize(const dw_link *l, struct link_summary *out) {
@@ -41,7 +45,8 @@ static void summarize(const dw_link *l, struct link_summary *out) {
                                .received_changes = l->received_changes,
                                .received_bytes = l->received_bytes,
                                .connections = l->connections,
-                               .snapshots = l->snapshots};
+                               .snapshots = l->snapshots,
+                               .clock_offset_ms = l->clock_offset_ms};
   text_clean(out->name, sizeof out->name, l->name);
   text_clean(out->remote_cluster, sizeof out->remote_cluster, l->remote_cluster);
   text_clean(out->error, sizeof out->error, l->error);

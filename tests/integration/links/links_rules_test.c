@@ -147,9 +147,11 @@ START_TEST(a_sale_that_is_larger_than_the_share_gathers_the_stock) {
   talk(A->fd, "DW.SHARES " STOCK "\r\nINCRBY " STOCK " 10\r\n", "*0\r\n:10\r\n");
   AWAIT("an even share", share(B) == 5);
   talk(B->fd, "DW.SHARES " STOCK "\r\n", "*2\r\n*3\r\n$1\r\nb\r\n:5\r\n:0\r\n*3\r\n$1\r\na\r\n:5\r\n:0\r\n");
+  OK(dw_link_pause(A->e, NULL, "b"));
   talk_send(B->fd, "DECRBY " STOCK " 9\r\n");
   talk_reply(B->fd, reply, sizeof reply);
   ck_assert_msg(strstr(reply, "-CONFLICT") && strstr(reply, "5 of 10"), "%s", reply);
+  OK(dw_link_resume(A->e, NULL, "b"));
   AWAIT("the requested stock", share(B) == 9);
   talk(B->fd, "DECRBY " STOCK " 9\r\n", ":1\r\n");
   await_everywhere(STOCK, "1");

@@ -104,6 +104,7 @@ struct machine {
   struct sim_disk *disk;
   dw_engine *e; /* NULL: it is down */
   uint64_t id, mono_base;
+  dw_history_gap gap; /* for its next start */
 };
 
 struct cluster {
@@ -168,11 +169,15 @@ struct linked_world {
   unsigned requests_n, home_moves;
   int64_t last_value;
   uint64_t latest_ms, commits;
-  bool linked;
+  bool linked, removed_link;
   /* A cluster may have written without something that another had already collected as garbage. The winner of a
    * conflict can then differ from the rule's. */
   bool collected_early;
 };
+
+static inline bool links_send_time(const struct linked_world *w) {
+  return w->seed % 2 == 0;
+}
 
 /* sim_links_world.c */
 uint64_t links_run(uint64_t seed, bool trace, struct sim_stats *); /* returns a hash of all that happened */

@@ -117,7 +117,9 @@ static void check_item(struct cluster *c, unsigned i, write_set has, struct show
   if (!logged)
     links_violation(w, c, "every losing value is logged", "%s%.1s has the concurrent writes %llx", NAME(item),
                     (unsigned long long)concurrent);
-  if (item->rule == MERGE_HOME && concurrent & (concurrent - 1) && !w->collected_early) {
+  /* A restored home waits for its lost writes, but a cluster that only pulls cannot return them. */
+  const bool home_had_all = !w->collected_early || (!w->lost_tails && !w->absence && !w->late_join && c->writes);
+  if (item->rule == MERGE_HOME && concurrent & (concurrent - 1) && home_had_all) {
     unsigned puts = 0;
     EACH_WRITE(x, w, i, concurrent) puts += x->kind != REMOVE;
     if (puts > 1) links_violation(w, c, "only the home writes", "%s has concurrent writes", item->key);

@@ -49,7 +49,9 @@ static void open_engine(struct machine *m, dw_role role) {
   o.node_id = m->id;
   o.log = log_line;
   o.log_arg = m;
-  MUST(c, engine_open(SIM_DIR, &o, &(struct engine_config){.env = disk_boot(m->disk), .store = store_mem()}, &m->e));
+  MUST(c, engine_open(SIM_DIR, &o,
+                      &(struct engine_config){.env = disk_boot(m->disk), .store = store_mem(), .gap = m->gap}, &m->e));
+  m->gap = DW_GAP_NONE;
   MUST(c, dw_merge_set_resolver(m->e, clients_resolve, c->w));
 }
 
@@ -274,6 +276,7 @@ void cluster_restore(struct cluster *c) {
   put_u64(id.b, rng_next(&w->r_fault));
   install(c->primary, &c->backup, &id);
   close_engine(c->primary, CLEAN_STOP);
+  c->primary->gap = DW_GAP_RESTORE;
   open_engine(c->primary, DW_PRIMARY);
   for (unsigned item = 0; item < ITEMS; item++)
     EACH_WRITE(x, w, item, ~c->backup.commit->has[item]) x->promised &= x->cluster != c->index;

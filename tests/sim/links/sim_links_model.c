@@ -130,6 +130,17 @@ static void read_request(struct cluster *c, const struct contents *in, uint64_t 
   }
 }
 
+/* Returns how far the cluster's clock is ahead of those of all its sources, once it must have measured one. */
+static uint64_t known_lead_ms(const struct cluster *c) {
+  const struct linked_world *w = c->w;
+  int64_t lead_ns = links_send_time(w) && w->linked && !w->removed_link && !w->absence && !w->late_join ? INT64_MAX : 0;
+  for (const struct linked_link *l = w->links; l < w->links + w->links_n; l++) {
+    const int64_t ahead_ns = l->report.connections ? c->clock_offset_ns - l->from->clock_offset_ns : 0;
+    if (l->to == c && ahead_ns < lead_ns) lead_ns = ahead_ns;
+  }
+  return lead_ns > (int64_t)SEC ? (uint64_t)lead_ns / MS - 1000 : 0;
+}
+
 /* The sweep deletes expired keys, and the resolver puts its results. */
 static void read_background_write(struct cluster *c, const struct contents *in, uint64_t time_ms) {
   struct linked_world *w = c->w;
@@ -139,7 +150,8 @@ static void read_background_write(struct cluster *c, const struct contents *in, 
       add_write(c, i, (struct model_write){.kind = PUT, .number = in->items[i].number, .earliest_ms = time_ms});
     if (!in->items[i].deleted) continue;
     bool expired = w->items[i].expires;
-    EACH_WRITE(x, w, i, model_concurrent(w, i, c->head->has[i])) expired |= x->deadline_ms && x->deadline_ms <= time_ms;
+    EACH_WRITE(x, w, i, model_concurrent(w, i, c->head->has[i]))
+    expired |= x->deadline_ms && x->deadline_ms <= time_ms - known_lead_ms(c);
     if (!expired) links_violation(w, c, "only expired keys are swept", "%s was deleted", w->items[i].key);
     add_write(c, i, (struct model_write){.kind = REMOVE});
   }

@@ -80,6 +80,7 @@ static void change_link(struct linked_link *l, enum link_action action) {
 }
 
 void link_replace(struct linked_link *l) {
+  l->to->w->removed_link = true;
   change_link(l, LINK_REMOVE);
 }
 
@@ -117,7 +118,7 @@ static void run_source(struct linked_link *l) {
   }
   const int rc = link_source_next(l->source, now_ns, &out);
   l->answering = rc != DW_NOT_FOUND;
-  if (out.len && l->from->w->seed % 2) drop_time(l, &out);
+  if (out.len && !links_send_time(l->from->w)) drop_time(l, &out);
   if (out.len) send_message(l, &l->answers, &out);
   buf_free(&out);
   if (rc == DW_CLOSED) end_source(l);

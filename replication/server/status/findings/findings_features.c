@@ -1,5 +1,6 @@
 /* The checks on links to other clusters, erasures and prepared transactions. See findings.h. */
 #include "dabbawal_merge.h"
+#include "engine/merge/rules/linked_clock.h"
 #include "replication/server/status/findings/findings.h"
 #include "replication/server/status/status_fields.h"
 
@@ -46,8 +47,30 @@ static void look_for(struct findings *all, const cJSON *status, int kind, const 
   COMMANDS_ADD(&f->commands, all->options, "link", "list", self);
 }
 
+static void look_at_clocks(struct findings *all, const cJSON *status) {
+  const cJSON *link;
+  cJSON_ArrayForEach(link, field_list(field_object(status, "multi_primary"), "links")) {
+    if (!(field_number(link, "clock_offset_ms") > LINKED_CLOCK_MAX_OFFSET_MS)) continue;
+    struct finding *f =
+        findings_add(all, "link-clock", FINDING_WARNING, field_id(status, "node_id"),
+                     "The clocks of this cluster and the cluster %.64s are %s apart",
+                     field_text(link, "remote_cluster"), words_time(field_number(link, "clock_offset_ms")).text);
+    sentences_add(f->advice,
+                  "Correct the wrong clock. Until then, linked keys expire at different times in the two clusters");
+    return;
+  }
+}
+
 void findings_of_links(struct findings *all, const cJSON *status, const char *self) {
-  for (int kind = 0; kind < WELL && field_is(status, "role", "primary"); kind++) look_for(all, status, kind, self);
+  if (!field_is(status, "role", "primary")) return;
+  for (int kind = 0; kind < WELL; kind++) look_for(all, status, kind, self);
+  look_at_clocks(all, status);
+  if (!(field_number(field_object(status, "multi_primary"), "recovering") > 0)) return;
+  struct finding *f =
+      findings_add(all, "link-recovery", FINDING_WARNING, field_id(status, "node_id"),
+                   "This cluster may have lost writes, so it can refuse sales of stock and writes to its home keys");
+  sentences_add(f->advice, "Let it exchange changes with every linked cluster, or forget one that is gone for good");
+  COMMANDS_ADD(&f->commands, all->options, "link", "list", self);
 }
 
 void findings_of_erasures(struct findings *all, const cJSON *status, const char *self) {

@@ -89,7 +89,7 @@ static int del(struct site *s) {
 }
 
 static int rebalance(struct site *s) {
-  return finish(s, stock_rebalance(&s->record, next_write(s), clusters, SITES));
+  return finish(s, stock_rebalance(&s->record, next_write(s), clusters, SITES, 0));
 }
 
 static bool same(const struct site *a, const struct site *b) {
@@ -499,10 +499,10 @@ END_TEST
 START_TEST(a_cluster_follows_the_fastest_clock_until_it_is_corrected) {
   struct linked_clock a = {0}, b = {0};
   uint64_t now = HOUR_MS; /* the right time, and also the monotonic one */
-  linked_clock_note(&b, 'a', (struct linked_time){now + LINKED_CLOCK_TOLERANCE_MS, 0}, now);
+  linked_clock_note(&b, 'a', (struct linked_time){now + LINKED_CLOCK_TOLERANCE_MS, 0, 0}, now);
   ck_assert_uint_eq(linked_clock_read(&b, now, now).ms, now);
   ck_assert_uint_gt(linked_clock_read(&b, 0, now).ms, now); /* the own clock has jumped back */
-  linked_clock_note(&b, 'a', (struct linked_time){UINT64_MAX, 0}, now);
+  linked_clock_note(&b, 'a', (struct linked_time){UINT64_MAX, 0, 0}, now);
   ck_assert_uint_eq(linked_clock_read(&b, now, now).ms, now);
 
   linked_clock_note(&b, 'a', linked_clock_read(&a, now + HOUR_MS, now), now);
@@ -518,7 +518,7 @@ START_TEST(a_cluster_follows_the_fastest_clock_until_it_is_corrected) {
   ck_assert_uint_eq(linked_clock_read(&b, now, now).ms, now);
 
   for (uint64_t i = 0; i <= DW_MAX_LINKS; i++)
-    linked_clock_note(&a, i, (struct linked_time){now + HOUR_MS - 100 * i, 0}, now + i);
+    linked_clock_note(&a, i, (struct linked_time){now + HOUR_MS - 100 * i, 0, 0}, now + i);
   ck_assert_uint_eq(linked_clock_read(&a, now, now + 1).ms, now + HOUR_MS - 100); /* the first has made room */
 }
 END_TEST

@@ -908,21 +908,29 @@ static void exchange_without_c(void) {
   for (int i = 0; i < 4; i++) pull(i % 2, !(i % 2));
 }
 
+#define SPARE_STOCKS 8
+static int used_stocks;
+
+static void add_spare_stocks(void) {
+  used_stocks = 0;
+  for (int k = 0; k < SPARE_STOCKS; k++)
+    for (int i = A; i <= B; i++) OK(add(i, (char[]){'x', 'b', (char)('0' + k), 0}, 1));
+}
+
 /* Returns once the cluster has looked at the stock after all earlier writes. */
 static void await_stock_work(int i) {
-  static int round;
-  char key[16];
   dw_share shares[DW_MAX_SHARES];
   size_t n;
   for (int k = 0; k < 2; k++) {
-    snprintf(key, sizeof key, "xb%d", ++round);
-    OK(add(i, key, 30));
-    AWAIT("a move", dw_merge_shares(engines[i], 0, TEXT(key), shares, &n) == DW_OK && shares[0].amount < 30);
+    const char key[] = {'x', 'b', (char)('0' + used_stocks++), 0};
+    ck_assert_int_eq(add(i, key, -2), DW_CONFLICT);
+    AWAIT("a request", dw_merge_shares(engines[i], 0, TEXT(key), shares, &n) == DW_OK && shares[0].requested);
   }
 }
 
 /* In round 1, the operator gives the command in both clusters. */
 START_TEST(one_cluster_inherits_the_shares_of_a_forgotten_one) {
+  add_spare_stocks();
   OK(add(A, "xb", 90));
   OK(set(A, "x1", "v"));
   exchange();

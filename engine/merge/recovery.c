@@ -1,0 +1,215 @@
+/* See recovery.h. */
+#include "engine/merge/recovery.h"
+
+#include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/role/history.h"
+
+/* In NS_CLUSTER: the id of the cluster that has the rights, or one of the next two. A restore creates a new id, which
+ * reveals it even if its release did not record gaps. */
+static const struct slice owner_key = {(const uint8_t *)"shares", 6};
+static const struct hash128 catching_up = {{0}}, only_stock_waits = {{1}};
+/* In NS_CLUSTER: the epoch of the last gap (history.h) when that key was written. */
+static const struct slice gap_key = {(const uint8_t *)"shares-gap", 10};
+
+int recovery_read(const struct keyspace *k, struct merge_recovery *r) {
+  struct value_head head;
+  struct buf value = {0};
+  int rc = keyspace_get(k, NS_CLUSTER, owner_key, &head, &value);
+  *r = (struct merge_recovery){.has_owner = rc == DW_OK};
+  if (value.len == sizeof r->owner) memcpy(&r->owner, value.data, value.len);
+  value.len = 0;
+  if (rc == DW_OK) rc = keyspace_get(k, NS_CLUSTER, gap_key, &head, &value);
+  if (value.len == sizeof r->passed_gap) r->passed_gap = get_u64(value.data);
+  buf_free(&value);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* An earlier release lets only stock wait. If it has already written since the gap, an upgrade stops nothing else. */
+void recovery_judge(dw_engine *e, struct merge_state *s) {
+  struct merge_recovery *r = &s->recovery;
+  if (!r->has_owner) return;
+  const struct hash128 id = engine_cluster_id(e);
+  const dw_history history = history_get(e);
+  const bool has_new_gap = history.gap_epoch && history.gap_epoch != r->passed_gap;
+  const dw_lsn written_until = has_new_gap ? engine_epoch_end(e, s->marked.id) : 0;
+  const bool has_gone_on = written_until > history.gap_lsn && written_until != UINT64_MAX;
+  r->is_needed = has_new_gap || !hash128_eq(&id, &r->owner);
+  r->is_catching_up = hash128_eq(&r->owner, &catching_up) || (has_new_gap && !has_gone_on);
+  r->gap_lsn = has_new_gap || r->is_catching_up ? history.gap_lsn : UINT64_MAX;
+}
+
+static int put_owner(struct merge *m, dw_batch *out, struct hash128 id) {
+  const struct merge_recovery *r = &m->state.recovery;
+  uint8_t gap[sizeof(uint64_t)];
+  put_u64(gap, history_get(m->engine).gap_epoch);
+  if (r->has_owner && hash128_eq(&r->owner, &id) && r->passed_gap == get_u64(gap)) return DW_OK;
+  m->trigger->loaded = false;
+  const int rc = get_u64(gap) ? batch_put_in(out, NS_CLUSTER, gap_key.data, gap_key.n, gap, sizeof gap) : DW_OK;
+  return rc ? rc : batch_put_in(out, NS_CLUSTER, owner_key.data, owner_key.n, &id, sizeof id);
+}
+
+int recovery_note_owner(struct merge *m, dw_batch *out) {
+  return m->state.recovery.has_owner ? DW_OK : put_owner(m, out, engine_cluster_id(m->engine));
+}
+
+/* ---- waiting --------------------------------------------------------------------------------------- */
+
+static bool is_of_other_cluster(const struct merge_state *s, const struct merge_row *r) {
+  return r->holder != EVERY_CLUSTER && r->holder != s->cluster;
+}
+
+/* Here and below, a NULL key stands for any key. */
+static bool covers(const struct merge_row *r, const struct slice *key) {
+  return !key || slice_begins(*key, row_prefix(r));
+}
+
+enum own_writes { HAS_NONE, HAS_EARLIER_ONES, HAS_CONFIRMED };
+
+/* Another cluster's progress is recorded only after its changes. So if it has seen a write from after the gap, this
+ * cluster has everything that it had received before the gap. */
+static enum own_writes own_writes_in(const struct merge *m, uint64_t cluster, const struct slice *key) {
+  const struct merge_state *s = &m->state;
+  enum own_writes found = HAS_NONE;
+  EACH_ROW(r, &s->progress, ROW_SEEN) {
+    if ((r->holder != cluster && r->holder != EVERY_CLUSTER) || r->origin.cluster != s->cluster || !r->number ||
+        !covers(r, key))
+      continue;
+    if (r->origin.id == m->origin.id || engine_epoch_end(m->engine, r->origin.id) > s->recovery.gap_lsn)
+      return HAS_CONFIRMED;
+    found = HAS_EARLIER_ONES;
+  }
+  return found;
+}
+
+/* A cluster without any of this one's writes may not pull at all, so recent news of it from another one must do. */
+static bool is_awaited(const struct merge *m, uint64_t cluster, const struct slice *key) {
+  const struct merge_state *s = &m->state;
+  const bool is_stock = key && merge_rule_of(s, *key).kind == MERGE_BOUNDED;
+  if (!is_stock && !s->recovery.is_catching_up) return false;
+  const enum own_writes has = own_writes_in(m, cluster, key);
+  EACH_ROW(r, &s->progress, ROW_HEARD) {
+    if (!is_stock && r->number == s->recovery.gap_lsn && covers(r, key) && (r->holder == cluster || has == HAS_NONE))
+      return false;
+  }
+  return has != HAS_CONFIRMED;
+}
+
+static uint64_t find_awaited(const struct merge *m, const struct slice *key) {
+  EACH_ROW(r, &m->state.progress, ROW_SEEN) {
+    if (is_of_other_cluster(&m->state, r) && covers(r, key) && is_awaited(m, r->holder, key)) return r->holder;
+  }
+  return 0;
+}
+
+uint64_t recovery_awaited(const struct merge *m, struct slice key) {
+  return m->state.recovery.is_needed ? find_awaited(m, &key) : 0;
+}
+
+int recovery_check(const struct merge *m, struct slice key, const char *action) {
+  const uint64_t awaited = recovery_awaited(m, key);
+  if (!awaited) return DW_OK;
+  return dw_fail(
+      DW_CONFLICT,
+      "nothing was done: this cluster was restored from a backup, copied, rebuilt or promoted by force, so it "
+      "cannot %s until it has caught up with the cluster %s; see `dabbawal link list`",
+      action, merge_cluster_name(&m->state, awaited).text);
+}
+
+struct waits {
+  bool stock, other;
+};
+
+static void add_wait(const struct merge *m, struct slice prefix, struct waits *w) {
+  const struct merge_rule rule = merge_rule_of(&m->state, prefix);
+  if (rule.kind == MERGE_BOUNDED) w->stock = w->stock || find_awaited(m, &prefix);
+  if ((rule.kind == MERGE_HOME || rule.kind == MERGE_SCRIPT) && rule.cluster == m->state.cluster)
+    w->other = w->other || find_awaited(m, &prefix);
+}
+
+/* The awaited clusters can differ only where a rule or a link begins. */
+int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *waiting) {
+  const struct merge_state *s = &m->state;
+  if (!s->recovery.is_needed) return DW_OK;
+  struct waits w = {.other = find_awaited(m, NULL) != 0};
+  EACH_ROW(r, &s->settings, ROW_RULE) add_wait(m, row_prefix(r), &w);
+  EACH_ROW(r, &s->progress, ROW_SEEN) add_wait(m, row_prefix(r), &w);
+  *waiting = w.stock || w.other;
+  if (*waiting && merge_origin_compare(s->marked, m->origin)) (void)merge_writer_of(m, v);
+  if (s->recovery.is_catching_up && !w.other) merge_upkeep_settings_changed(m, write_view_lsn(v));
+  return put_owner(m, out, w.other ? catching_up : w.stock ? only_stock_waits : engine_cluster_id(m->engine));
+}
+
+/* ---- reservations ---------------------------------------------------------------------------------- */
+
+static bool brings_lost_write(const struct merge *m, struct slice key) {
+  const struct merge_state *s = &m->state;
+  for (uint32_t i = 0; i < m->joined.entries_n; i++) {
+    const struct merge_entry *e = &m->joined.entries[i], *had = merge_record_find(&m->record, e->origin);
+    if ((!had || had->lsn < e->lsn) && merge_is_lost_write(m->engine, s, e->origin, e->lsn) &&
+        e->lsn > merge_rows_seen(&s->progress, s->cluster, key, e->origin))
+      return true;
+  }
+  return false;
+}
+
+int recovery_end_refunds(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+  struct value_head head = {0};
+  struct buf value = {0};
+  if (!m->state.recovery.is_needed || k->has_field || k->database || !brings_lost_write(m, k->key)) return DW_OK;
+  int rc = keyspace_get(&(struct keyspace){.log = v}, NS_USER, k->key, &head, &value);
+  if (rc == DW_OK && head.first_reserved) {
+    if (!m->warned_of_reservations)
+      engine_log(m->engine, DW_LOG_WARN,
+                 "links have returned lost writes to counters with reservations. Those reservations may have ended "
+                 "already, so they are not refunded; check these counters");
+    m->warned_of_reservations = true;
+    const dw_lsn gap_lsn = m->state.recovery.gap_lsn;
+    head.first_reserved = greatest(head.first_reserved, least(gap_lsn, write_view_lsn(v) - 1) + 1);
+    rc = batch_put_head(out, write_view_tag(v), NS_USER, k->key.data, k->key.n, &head, value.data, value.len);
+  }
+  buf_free(&value);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* ---- what other clusters report -------------------------------------------------------------------- */
+
+/* A cluster that knows no other one has merged nothing, and has lost no write that another one has. */
+static bool had_earlier_life(const struct merge *m, const struct merge_rows *sent) {
+  const struct merge_state *s = &m->state;
+  EACH_ROW(r, &s->progress, ROW_SEEN) {
+    if (is_of_other_cluster(s, r)) return false;
+  }
+  EACH_ROW(r, sent, ROW_SEEN) {
+    const bool has_merged = r->holder == s->cluster && r->origin.cluster != s->cluster && r->number;
+    if (has_merged || merge_is_lost_write(m->engine, s, r->origin, r->number)) return true;
+  }
+  return false;
+}
+
+int recovery_notice_earlier_life(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_rows *sent,
+                                 bool *changed) {
+  if (!had_earlier_life(m, sent)) return DW_OK;
+  int rc = put_owner(m, out, catching_up);
+  m->state.recovery.is_needed = m->state.recovery.is_catching_up = true;
+  m->state.recovery.gap_lsn = history_get(m->engine).gap_lsn;
+  EACH_ROW(r, sent, ROW_SEEN) { /* the clusters to wait for */
+    if (rc == DW_OK && !r->number && is_of_other_cluster(&m->state, r))
+      rc = merge_rows_raise(&m->state.progress, r, changed);
+  }
+  merge_upkeep_settings_changed(m, write_view_lsn(v));
+  merge_tasks_rescan(m->engine);
+  return rc;
+}
+
+int recovery_notice_progress(struct merge *m, const struct merge_rows *sent, uint64_t sender, bool *changed) {
+  int rc = DW_OK;
+  EACH_ROW(r, sent, ROW_SEEN) {
+    if (rc || !m->state.recovery.is_catching_up || r->holder != sender || r->number) continue;
+    struct merge_row heard = merge_row_of(ROW_HEARD, row_prefix(r));
+    heard.holder = sender;
+    heard.number = m->state.recovery.gap_lsn;
+    rc = merge_rows_raise(&m->state.progress, &heard, changed);
+  }
+  return rc;
+}

@@ -1,0 +1,38 @@
+/* A cluster that was restored, copied, promoted by force or rebuilt may lack its own earlier writes, which the linked
+ * clusters still have. Until it has caught up with them, it does not act as a home, sell or move stock, run a resolver
+ * or delete expired linked keys. Private to engine/merge/.
+ *
+ * Stock waits until each cluster that shares the key has confirmed a new write. The other rights must also work with
+ * one-way links, on which nothing is confirmed. They wait for new progress from the clusters that may have lost writes.
+ */
+#ifndef DW_ENGINE_MERGE_RECOVERY_H
+#define DW_ENGINE_MERGE_RECOVERY_H
+
+#include "engine/merge/state.h"
+
+/* Fill `recovery` of a state. The second takes the engine's mutex, so it follows the reads. */
+int recovery_read(const struct keyspace *, struct merge_recovery *);
+void recovery_judge(dw_engine *, struct merge_state *);
+
+/* The rest is for decide functions. */
+
+/* Returns a cluster that this one must catch up with before it uses its rights to the key, or 0. */
+uint64_t recovery_awaited(const struct merge *, struct slice key);
+/* Returns DW_CONFLICT if there is one. `action` completes "it cannot" in the message. */
+int recovery_check(const struct merge *, struct slice key, const char *action);
+/* Call it before `joined` replaces the loaded record. If that brings back a lost write, the write may have been a
+ * refund. So the key's open reservations then lose theirs. */
+int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
+/* Records which cluster has the rights, unless that is known. */
+int recovery_note_owner(struct merge *, dw_batch *out);
+/* Ends the recovery, or makes a write for the other clusters to confirm and sets *waiting. The caller saves the mark.
+ */
+int recovery_step(struct merge *, struct write_view *, dw_batch *out, bool *waiting);
+
+/* These take another cluster's progress, and set *changed if the caller must save its own. Call the first before the
+ * records of a snapshot, and the second after the progress is merged. */
+int recovery_notice_earlier_life(struct merge *, struct write_view *, dw_batch *out, const struct merge_rows *sent,
+                                 bool *changed);
+int recovery_notice_progress(struct merge *, const struct merge_rows *sent, uint64_t sender, bool *changed);
+
+#endif

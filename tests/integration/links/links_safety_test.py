@@ -1,0 +1,188 @@
+"""Tests linked clusters that lose their past, a clock or each other.   usage: links_safety_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan coverage
+
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+from markers import deliver, pull, start_named
+from nodes import dabbawal, faked_clock
+from processes import await_
+from scenes import play, says
+
+
+def set_up(*nodes):
+    start_named(*nodes)
+    for node in nodes:
+        for prefix, rule in (("balance", "home:n1"), ("stock", "bounded")):
+            node.call("DW.MERGE", "SET", prefix, rule)
+
+
+def link(hub, *spokes):
+    set_up(hub, *spokes)
+    for spoke in spokes:
+        pull(hub, spoke)
+        pull(spoke, hub)
+    await_("all to know each other", lambda: all(f"other clusters: {len(spokes)}" in dabbawal("merge", "status", n.resp) for n in (hub, *spokes)))
+
+
+def findings(node):
+    return dabbawal("status", node.resp, "--json", code=None)
+
+
+def back_up(node):
+    """Returns a function that restores the backup and starts it."""
+    url = f"file://{node.processes.dir}/archive"
+    dabbawal("backup", url, "--from", node.resp)
+
+    def restore():
+        shutil.rmtree(node.kill().dir)
+        dabbawal("restore", url, node.dir, "--go-on")
+        return node.start()
+    return restore
+
+
+def await_recovery(node):
+    await_("the recovery", lambda: not node.status()["multi_primary"]["recovering"])
+
+
+def shares(node):
+    return {name: amount for name, amount, _ in node.call("DW.SHARES", "stock")}
+
+
+def a_restored_home_waits_until_it_has_caught_up_or_forgotten(a, b):
+    link(a, b)
+    a.set("balance", 500)
+    restore = back_up(a)
+    a.call("DECRBY", "balance", 400)
+    deliver(a, b)
+    b.stop()
+    restore().set("order", "kept")
+    for write in (("DECRBY", "balance", 400), ("DEL", "balance"), ("DW.MERGE", "SET", "balance", "home:n2")):
+        says(a.ask(*write), "caught up with the cluster n2")
+    says(findings(a), "link-recovery")
+    b.start()
+    await_recovery(a)
+    deliver(a, b)
+    assert a.call("DECR", "balance") == 99 and b.call("GET", "order") == "kept"
+    b.stop()
+    restore().call("DW.MERGE", "FORGET", "n2", "FORCE")
+    assert a.call("DECR", "balance") == 499
+
+
+def a_restored_cluster_does_not_wait_for_one_that_never_pulls(a, b, c):
+    start_named(a, b, c)
+    for node in (a, b, c):
+        node.call("DW.MERGE", "SET", "balance", "home:n1")
+    pull(b, c)
+    pull(a, b)
+    await_recovery(back_up(a)())
+    assert a.call("INCR", "balance") == 1
+
+
+def a_restore_repeats_no_refund(a, b):
+    link(a, b)
+    ended, open_ = a.call("DW.TOKEN"), a.call("DW.TOKEN")
+    a.pipeline("INCRBY stock 100", "SET balance 100", ("DW.RESERVE", ended, "stock", 30, 3600000), ("DW.RESERVE", open_, "balance", 30, 3600000))
+    restore = back_up(a)
+    a.call("DW.CANCEL", ended)
+    deliver(a, b)
+    b.stop()
+    says(restore().ask("DW.CANCEL", ended), "cannot refund")
+    b.start()
+    await_recovery(a)
+    assert a.pipeline(("DW.CANCEL", ended), ("DW.CANCEL", open_), "MGET stock balance")[-1] == ["100", "100"]
+    a.await_log("are not refunded")
+
+
+def a_rebuilt_cluster_waits_for_all_that_knew_it(a, b, c):
+    link(b, a, c)
+    a.pipeline("INCRBY stock 90", "SET balance 500")
+    deliver(a, b, c)
+    c.stop()
+    shutil.rmtree(a.kill().dir)
+    dabbawal("link", "pause", b.resp, a.name)
+    set_up(a)
+    pull(a, b)
+    dabbawal("link", "resume", b.resp, a.name)
+    for key in ("stock", "balance"):
+        await_("a wait for only the stopped cluster", lambda key=key: "caught up with the cluster n3" in a.ask("DECR", key))
+    c.start()
+    await_recovery(a)
+    assert a.pipeline("DECR stock", "DECR balance") == [89, 499]
+
+
+def a_clock_that_is_ahead_deletes_nothing_elsewhere(a, b):
+    def sweep():
+        expired = b.redis.info("stats")["expired_keys"]
+        b.call("SET", "unlinked", 1, "PX", 1)
+        await_("the sweep", lambda: b.redis.info("stats")["expired_keys"] > expired)
+
+    start_named(a, b)
+    for node, source in ((a, b), (b, a)):
+        dabbawal("link", "add", node.resp, "in", source.resp, "--prefix", "s")
+    a.call("SET", "session", "kept", "EX", 3600)
+    deliver(a, b, prefix="s")
+    a.stop()
+    b.stop().env = faked_clock(FAKETIME="+5h")
+    b.start()
+    sweep()  # before it has heard the other clock
+    a.start().call("SET", "second", "kept", "EX", 3600)
+    deliver(a, b, prefix="s")
+    sweep()
+    deliver(b, a, prefix="s")
+    assert a.call("MGET", "session", "second") == ["kept", "kept"]
+    for node in (a, b):
+        says(findings(node), "link-clock")
+
+
+def a_buyer_waits_for_the_last_item(a, b, c):
+    """A busy machine can outlast the wait, so a refused attempt is repeated in the region that lacks the item then."""
+    def buy():
+        buyer = a if not shares(a)["n1"] else c
+        return buyer.ask("DECR", "stock") == 0 or not await_("the item to move", lambda: shares(buyer)[buyer.name])
+
+    link(b, a, c)
+    c.call("INCR", "stock")
+    deliver(c, a)
+    assert any(buy() for _ in range(5))
+
+
+def a_transaction_gathers_the_stock_for_all_of_its_steps(a, b):
+    def buy():
+        with a.connect() as client:
+            client.pipeline("MULTI", *["DECR stock"] * 4)
+            return client.ask("EXEC") == [3, 2, 1, 0]
+
+    link(a, b)
+    for node in (a, b):
+        node.call("INCRBY", "stock", 2)
+    await_("the sale", buy)
+
+
+def new_stock_stays_out_of_a_region_that_is_down(a, b, c):
+    link(b, a, c)
+    c.stop()
+    deliver(b, a)
+    a.restart().call("INCRBY", "stock", 90)
+    await_("the refill", lambda: shares(a)["n2"])
+    assert shares(a) == {"n1": 60, "n2": 30, "n3": 0}
+    c.start()
+    await_("the refill after its return", lambda: shares(a)["n3"])
+    c.stop()
+    says(a.ask("DECRBY", "stock", 90), "CONFLICT")
+
+
+def links_compress_their_messages(a, b):
+    link(a, b)
+    a.set("large", "x" * 2_000_000)
+    deliver(a, b)
+    fields, = b.call("DW.LINK", "LIST")
+    assert b.call("STRLEN", "large") == 2_000_000 and fields[fields.index("received_bytes") + 1] < 100_000
+
+
+play(a_restore_repeats_no_refund, a_transaction_gathers_the_stock_for_all_of_its_steps,
+     a_restored_home_waits_until_it_has_caught_up_or_forgotten, a_restored_cluster_does_not_wait_for_one_that_never_pulls,
+     a_rebuilt_cluster_waits_for_all_that_knew_it, a_clock_that_is_ahead_deletes_nothing_elsewhere, a_buyer_waits_for_the_last_item,
+     new_stock_stays_out_of_a_region_that_is_down, links_compress_their_messages)
