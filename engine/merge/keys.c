@@ -115,7 +115,9 @@ int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const
                    merge_key_label(write_view_engine(v), k->key).text, DW_MAX_LINKED_VALUE_BYTES);
   const struct merge_rule rule = merge_rule_of(&m->state, k->key);
   const struct merge_writer writer = merge_writer_of(m, v);
-  int rc = m->stored.len ? DW_OK : cover_dropped(m, k->key);
+  /* The record may have come from a cluster that never had the tombstone. Under `prefer`, a later time does not help.
+   */
+  int rc = m->stored.len && rule.kind != MERGE_PREFER ? DW_OK : cover_dropped(m, k->key);
   if (rc == DW_OK && rule.kind == MERGE_BOUNDED && update->kind == MERGE_ADD && update->delta < 0)
     rc = shares_prepare_sale(m, v, k->key, 0 - (uint64_t)update->delta);
   if (rc == DW_OK) rc = merge_update(&m->record, &rule, &writer, update);

@@ -33,7 +33,7 @@ struct prepared_step {
   bool predates_gap;     /* only for the asker of a question: as in its dw_prepared */
   write_decide_fn check; /* may be NULL. It runs first, with the step as its argument, and its error refuses the step */
   dw_txn_state state;    /* the result; valid once the write has completed with DW_OK */
-  bool has_expired;      /* private: it has scanned for expired outcomes, from `expired_from` on */
+  bool has_scanned;      /* private: it has scanned for expired outcomes, from `expired_from` on */
   dw_token expired_from;
 };
 /* A write_decide_fn whose argument is a step, which it also checks. The write must have no other operations. Submit it

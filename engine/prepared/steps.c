@@ -57,13 +57,13 @@ static int delete_expired(dw_engine *e, struct prepared_step *s, uint64_t now_ms
   struct prepared_state *p = prepared_of(e);
   struct store_iter *it;
   int rc = DW_OK;
-  if (s->has_expired) { /* the step is decided again, so its earlier deletes were not logged */
+  if (s->has_scanned) { /* the step is decided again, so its earlier deletes were not logged */
     if (memcmp(&s->expired_from, &p->expire_from, sizeof p->expire_from) < 0) p->expire_from = s->expired_from;
   } else if (now_ms < p->expire_ms) {
     return DW_OK;
   }
   if (p->revisit_ms && now_ms >= p->revisit_ms) p->expire_from = p->revisit_from, p->revisit_ms = 0;
-  s->has_expired = true;
+  s->has_scanned = true;
   s->expired_from = p->expire_from;
   const struct prepared_key from = prepared_key(KIND_OUTCOME, &p->expire_from);
   struct store_ref *ref = store_ref_get(e);

@@ -69,6 +69,9 @@ dw_sim_test(long_writes 55000001 ${collection_seeds})
 dw_sim_test(long_writes_feed 65000001 ${collection_seeds})
 # The seeds from 70000000 on run three linked clusters.
 dw_sim_test(links 70000001 ${link_seeds})
+# In these two, one cluster keeps a tombstone that the others have dropped.
+dw_sim_test(links_preferred_tombstone 70000994 1)
+dw_sim_test(links_resolved_tombstone 70004033 1)
 # The seeds from 80000000 on move money between three clusters with two-phase commit.
 dw_sim_test(two_phase 80000001 ${link_seeds} --twice)
 # The seeds from 120000000 on do so while clusters lose history or a site.

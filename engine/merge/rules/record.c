@@ -190,7 +190,7 @@ bool merge_record_remove_dropped(struct merge_record *incoming, const struct mer
     const struct merge_entry *here = merge_record_find(local, e.origin);
     if ((!here || here->lsn < e.lsn) && e.lsn <= merged(arg, e.origin)) {
       if (!here && !has_new_write) continue;
-      cancelled |= has_new_write && e.kind != MERGE_NO_VERSION;
+      cancelled |= e.kind != MERGE_NO_VERSION;
       merge_entry_drop_version(&e); /* it still overwrites older versions, here and where the record goes next */
     }
     incoming->entries[kept++] = e;

@@ -96,7 +96,7 @@ typedef dw_lsn (*merge_progress_fn)(void *arg, struct merge_origin);
 bool merge_record_covered(const struct merge_record *, merge_progress_fn progress, void *arg);
 /* Removes from `incoming` what this cluster has merged before (`merged` covers it) and has since dropped from `local`.
  * Call it before merge_join, so that a late copy cannot revive a deleted key. Returns true if it has removed a version
- * from a record that also has a new write. The sender will keep that version unless it is told. */
+ * and kept its entry. The sender will keep that version unless it is told. */
 bool merge_record_remove_dropped(struct merge_record *incoming, const struct merge_record *local,
                                  merge_progress_fn merged, void *arg);
 /* The reverse: cancels the versions and sums that the other cluster has merged (`merged` covers them) and has since

@@ -105,7 +105,9 @@ static void check_item(struct cluster *c, unsigned i, write_set has, struct show
   const struct increments added = count(w, i, has);
   bool explained = !concurrent && explains(&(struct model_write){.kind = DELETE}, added, s, now_ms), logged = explained;
   EACH_WRITE(x, w, i, concurrent) {
-    if (!explains(x, added, s, now_ms) || !may_win(w, i, concurrent, x)) continue;
+    /* The others never hear of such an expiry, so they drop what has lost to the expired value. */
+    const bool is_unheard = x->kind == REMOVE && !w->clusters[x->cluster].writes;
+    if (!explains(x, added, s, now_ms) || !(is_unheard || may_win(w, i, concurrent, x))) continue;
     explained = true;
     logged |= losers_are_logged(w, i, concurrent, x, now_ms);
   }
