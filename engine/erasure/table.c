@@ -84,7 +84,8 @@ int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool clo
   uint8_t key[KEY_BYTES], value[ERASURE_RECORD_MAX_BYTES];
   bool was_closed;
   int rc = r->linked ? write_trigger_lock(v) : DW_OK; /* a link's worker may be reading it */
-  if (rc == DW_OK) rc = erasure_summary_get(&k, &s);
+  if (rc) return rc;
+  rc = erasure_summary_get(&k, &s);
   if (rc == DW_OK && !s.total) rc = write_view_require_feature(v, out, BLOCK_FEATURE_ERASURE);
   if (rc == DW_OK) rc = erasure_get(&k, &r->id, &before, &was_closed);
   const bool is_new = rc == DW_NOT_FOUND;

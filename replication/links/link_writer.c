@@ -162,15 +162,15 @@ static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
   int rc = merge_earlier_progress(write, v, out);
   for (dw_bytes rest = link_bytes_of(&write->batch.entries);
        rc == DW_OK && !write->partly && link_entry_next(&rest, &entry);) {
+    const bool is_erasure = link_entry_is(&entry, LINK_ERASURE_KEY);
+    const bool needs_erasures = !is_erasure && write->erasures.len && erasure_arrival_has_more_suspects(&arrival);
     if (link_entry_is(&entry, LINK_COMMIT_END_KEY))
       write->partly = rest.size && out->body.len >= WRITE_BYTES;
-    else if (out->body.len >= WRITE_MAX_BYTES)
+    else if (out->body.len >= WRITE_MAX_BYTES || needs_erasures)
       write->partly = true;
-    else if (link_entry_is(&entry, LINK_ERASURE_KEY))
+    else if (is_erasure)
       rc = write_view_on_worker(v) ? buf_append(&write->erasures, &entry.record, sizeof entry.record)
                                    : erasure_arrival_import(&arrival, entry.record);
-    else if (write->erasures.len && erasure_arrival_has_more_suspects(&arrival))
-      write->partly = true;
     else if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
     else

@@ -68,6 +68,7 @@ struct question {
     ASKED_WAS_FINISHED,
     ASKED_WAS_BEGUN,
     ASKED_PLAN,
+    ASKED_RUN_LSN,
     ASKED_DEADLINE,
     ASKED_VALUE,
     ASKED_TYPE,
@@ -94,23 +95,25 @@ struct replay {
   size_t n, answered, expected;
   struct group_op *writing; /* the collection whose commands are being sent */
   uint64_t finished_earlier, doubtful;
-  size_t named; /* number of tokens looked up so far */
+  dw_lsn fact_lsn; /* the answer to ASKED_RUN_LSN, or 0 */
+  size_t named;    /* number of tokens looked up so far */
 };
+
+/* Returns the number, or 0 if the text is not a positive integer. */
+static uint64_t positive(const uint8_t *text, size_t n) {
+  int64_t v;
+  return counter_parse((const char *)text, n, &v) && v > 0 ? (uint64_t)v : 0;
+}
 
 static void report_token(struct replay_token *one, const struct resp_reader *reply) {
   if (one->known) return;
+  one->primary_lsn = reply->kind == ':' ? positive(reply->text.data, reply->text.len) : 0;
   one->known = reply->kind == ':' || reply->kind == '+';
   if (reply->kind == ':')
     printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
            (const char *)reply->text.data);
   else if (one->known)
     printf("LSN %llu: skipped, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
-}
-
-/* Returns the number, or 0 if the text is not a positive integer. */
-static uint64_t positive(const uint8_t *text, size_t n) {
-  int64_t v;
-  return counter_parse((const char *)text, n, &v) && v > 0 ? (uint64_t)v : 0;
 }
 
 static int take_time(struct replay *r, const struct resp_reader *reply) {
@@ -226,6 +229,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   switch (q->what) {
   case ASKED_CONFIRMED:
   case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;
+  case ASKED_RUN_LSN: r->fact_lsn = reply->kind == ':' ? positive(reply->text.data, reply->text.len) : 0; break;
   case ASKED_TIME: return take_time(r, reply);
   case ASKED_WAS_BEGUN: q->op->was_begun = reply->kind == ':'; break;
   case ASKED_PLAN: q->op->had_same_plan = reply->kind == ':'; break;
@@ -531,6 +535,29 @@ static int record_tokens(struct replay *r, bool confirmed) {
   return rc ? rc : record(r, &tokens);
 }
 
+/* Sets r->fact_lsn to the LSN at which the run has first recorded the fact. */
+static int look_up_run(struct replay *r, enum replay_fact fact, bool records) {
+  struct token_group one = {.at = {replay_run_token(&r->run, fact, 0, (struct slice){0}, (struct slice){0})},
+                            .count = records};
+  int rc = record(r, &one);
+  if (rc == DW_OK) rc = ask_token(r, one.at[0], (struct question){.what = ASKED_RUN_LSN});
+  return rc ? rc : await(r);
+}
+
+/* Clients must not retry the file's writes until their tokens are recorded. This names those that did. */
+static int report_retries(struct replay *r, dw_lsn planned_lsn) {
+  int rc = look_up_run(r, RUN_ENDED, false);
+  if (rc || r->fact_lsn) return rc;
+  if ((rc = confirm_held(r)) || (rc = ask_names(r))) return rc;
+  for (const struct replay_token *one = r->names->list; one < r->names->list + r->names->n; one++)
+    if (one->primary_lsn > planned_lsn)
+      printf(
+          "warning: LSN %llu: the primary got this write's token during the replay. If a client has retried the write, "
+          "check whether its keys have it twice\n",
+          (ull)one->lsn);
+  return DW_OK;
+}
+
 static void print_tokens(const struct replay_tokens *tokens) {
   printf(
       "All keys were replayed, so do not run the replay again. To finish it, send these commands before clients retry "
@@ -597,11 +624,17 @@ static int make_plan(struct replay *r, struct replay_plan *plan, const char *fil
 static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
   if (o->resume)
     printf("The unfinished keys follow. An increment or element that they already have is not added again\n");
-  int rc = replay_walk(file, r->names, replay_op, r);
+  const bool watches_retries = r->run.id[0] && r->names->n && !o->only_missing;
+  int rc = watches_retries ? look_up_run(r, RUN_PLANNED, true) : DW_OK;
+  const dw_lsn planned_lsn = r->fact_lsn;
+  if (rc == DW_OK) rc = replay_walk(file, r->names, replay_op, r);
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
   const bool wrote_all = rc == DW_OK;
-  if (wrote_all && needed_records(r->names, o) && (rc = record_tokens(r, false)) == DW_OK) rc = record_tokens(r, true);
+  if (rc == DW_OK && watches_retries) rc = report_retries(r, planned_lsn);
+  if (rc == DW_OK && needed_records(r->names, o) && (rc = record_tokens(r, false)) == DW_OK)
+    rc = record_tokens(r, true);
+  if (rc == DW_OK && watches_retries) rc = look_up_run(r, RUN_ENDED, true);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
   else if (rc && wrote_all)

@@ -18,7 +18,17 @@ struct replay_run {
 };
 
 /* What a token records. */
-enum replay_fact { RUN_BEGAN, RUN_MAY_RECORD, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED, KEY_BEGUN, KEY_HAD_PLAN };
+enum replay_fact {
+  RUN_BEGAN,
+  RUN_MAY_RECORD,
+  KEY_WAS_MISSING,
+  ELEMENT_WRITTEN,
+  KEY_FINISHED,
+  KEY_BEGUN,
+  KEY_HAD_PLAN,
+  RUN_PLANNED,
+  RUN_ENDED
+};
 
 /* What a replay must record so that clients' retries are not applied again. Each includes the one before. */
 enum replay_records { RECORDS_NOTHING, RECORDS_TOKENS, RECORDS_CONFIRMATIONS };

@@ -92,6 +92,15 @@ def a_revoked_token_does_not_turn_a_written_value_into_an_addition(old, new):
         assert new.pipeline("GET n", "LRANGE q 0 -1", "HGET h f", "LRANGE jobs 0 -1") == ["15", ["b", "c"], "15", JOBS]
 
 
+def a_write_that_is_retried_in_between_is_named_once(old, new):
+    old.start("--node-id", 1)
+    retried, other = (("DW.ONCE", old.call("DW.TOKEN"), "INCR", key) for key in ("retried", "other"))
+    file = diverge(old.stop(), new, lambda node: (node.pipeline(retried, other), write(node)))
+    said = interrupt(new, file)
+    new.call(*retried)
+    assert [resume(new, file, said).count("got this write's token during the replay") for _ in range(2)] == [1, 0]
+
+
 def a_rejected_write_fails_the_resumed_replay(old, new):
     file = diverge(old, new, write)
     said = interrupt(new, file)
@@ -157,7 +166,8 @@ def a_replay_without_an_id_leaves_no_token_unrecorded(old, new):
         assert client.call("GET", "balance") == "5"
 
 
-play(a_purge_in_between_leaves_no_transaction_half_applied, a_rejected_write_fails_the_resumed_replay,
+play(a_write_that_is_retried_in_between_is_named_once,
+     a_purge_in_between_leaves_no_transaction_half_applied, a_rejected_write_fails_the_resumed_replay,
      a_replay_without_an_id_leaves_no_token_unrecorded, a_revoked_token_does_not_turn_a_written_value_into_an_addition,
      a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
      a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again,
