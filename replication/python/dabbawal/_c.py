@@ -531,7 +531,8 @@ dw_link = Struct(
     received_bytes=U64,
     connections=U64,
     snapshots=U64,
-    reserved=Array(U64, 8),
+    clock_offset_ms=U64,
+    reserved=Array(U64, 7),
 )
 dw_member_info = Struct(
     records.MemberInfo,
@@ -598,7 +599,8 @@ dw_merge_status = Struct(
     conflicts=U64,
     conflict_bytes=U64,
     conflicts_total=U64,
-    reserved=Array(U64, 8),
+    recovering=U64,
+    reserved=Array(U64, 7),
 )
 dw_conflict = Struct(
     records.Conflict,

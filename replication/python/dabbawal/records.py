@@ -390,6 +390,7 @@ class Link:
     received_bytes: int
     connections: int
     snapshots: int
+    clock_offset_ms: int
 
 
 @dataclass(frozen=True)
@@ -465,6 +466,7 @@ class MergeStatus:
     conflicts: int
     conflict_bytes: int
     conflicts_total: int
+    recovering: int
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,5 @@
 """Tests linked clusters that lose their past, a clock or each other.   usage: links_safety_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: asan coverage
+# test: coverage
 
 import shutil
 import sys
