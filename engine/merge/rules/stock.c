@@ -101,11 +101,12 @@ int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const 
   return rc ? rc : moved ? DW_OK : DW_NOT_FOUND;
 }
 
-static int64_t unmerged_share(const struct merge_record *r, uint64_t cluster, merge_progress_fn merged, void *arg) {
-  uint64_t share = 0;
+/* Progress arrives after changes, so it can also cover a sale and not yet the stock that was sold. */
+static bool splits_share(const struct merge_record *r, uint64_t cluster, merge_progress_fn merged, void *arg) {
+  uint64_t parts[2] = {0};
   for (const struct merge_sum *s = r->sums; s < r->sums + r->sums_n; s++)
-    if (s->account == cluster && s->lsn > merged(arg, s->origin)) share += sum_amount(s);
-  return (int64_t)share;
+    if (s->account == cluster) parts[s->lsn > merged(arg, s->origin)] += sum_amount(s);
+  return (int64_t)parts[0] < 0 || (int64_t)parts[1] < 0;
 }
 
 bool stock_builds_on_dropped(const struct merge_record *r, const struct merge_record *theirs, merge_progress_fn merged,
@@ -115,7 +116,7 @@ bool stock_builds_on_dropped(const struct merge_record *r, const struct merge_re
     if (s->account <= MERGE_ACCOUNT_REQUESTS || merge_record_sum_lsn(theirs, s)) continue;
     const dw_lsn had = merged(arg, s->origin);
     if (s->lsn <= had) continue;
-    if (s->first_lsn <= had ? !s->reset_steps : !theirs->sums_n && unmerged_share(r, s->account, merged, arg) < 0)
+    if (s->first_lsn <= had ? !s->reset_steps : !theirs->sums_n && splits_share(r, s->account, merged, arg))
       return true;
   }
   return false;

@@ -165,7 +165,8 @@ def a_restore_to_an_earlier_point_passes_the_erasure_on(here, there):
     deliver(there, here.start())
     dabbawal("link", "resume", there.resp, here.name)
     deliver(here, there)
-    assert [node.call("MGET", "gone:stock 1", "gone:stock 2") for node in (here, there)] == [["5", "5"]] * 2
+    stocks = [node.call("MGET", "gone:stock 1", "gone:stock 2") for node in (here, there)]
+    assert stocks == [["5", "5"]] * 2, stocks
     await_complete(here)
     assert not m.find(here.dir, there.dir)
 
