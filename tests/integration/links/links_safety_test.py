@@ -100,6 +100,7 @@ def a_rebuilt_cluster_waits_for_all_that_knew_it(a, b, c):
     link(b, a, c)
     a.pipeline("INCRBY stock 90", "SET balance 500")
     deliver(a, b, c)
+    await_("a refill, which shows that the hub has the progress of c", lambda: shares(b)["n3"])
     c.stop()
     shutil.rmtree(a.kill().dir)
     dabbawal("link", "pause", b.resp, a.name)
