@@ -196,7 +196,7 @@ if(TARGET users_login_throttle_test AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(login_throttle users_login_throttle_test)
 endif()
 
-# Real processes that crash: docs/contributing/crash-testing.md. Slow, so in CI by the plain build alone.
+# Real processes that crash: tests/crash/README.md. Slow, so in CI by the plain build alone.
 if(TARGET dw_programs)
   function(dw_crash_program name)
     add_executable(${name} ${ARGN})

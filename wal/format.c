@@ -1,4 +1,4 @@
-/* Encoding and decoding of the log's fixed structures. The byte tables are in docs/internals/wal-format.md. */
+/* Encoding and decoding of the log's fixed structures. The byte tables are in wal/FORMAT.md. */
 #include "wal/format.h"
 
 #include <stdio.h>

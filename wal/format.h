@@ -1,5 +1,5 @@
 /* The log's formats, in one place: segment header, block header, mark frame, payload grammar.
- * docs/internals/wal-format.md has the byte tables; tests/golden holds files that tie both to this code.
+ * wal/FORMAT.md has the byte tables; tests/golden holds files that tie both to this code.
  *
  * A segment file is a 4096-byte header followed by frames, each aligned to 8 bytes:
  *

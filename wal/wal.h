@@ -79,7 +79,7 @@ struct wal_options {
   void *log_arg;
 };
 
-/* Which case recovery met; docs/internals/wal-format.md has the table, log lines cite the letter. */
+/* Which case recovery met; wal/FORMAT.md has the table, log lines cite the letter. */
 enum wal_recovery_case {
   WAL_REC_EMPTY = 'A',       /* no segment, and must_reach is not beyond base: started at base */
   WAL_REC_CLEAN = 'B',       /* ended at a boundary, nothing behind it */

@@ -1,4 +1,4 @@
-/* The state that a delayed follower keeps across restarts. The byte layouts are in docs/internals/data-directory.md.
+/* The state that a delayed follower keeps across restarts. The byte layouts are in engine/FILES.md.
  *
  * DIR/DELAY exists while the directory belongs to a delayed follower, and stores its hold.
  *

@@ -1,5 +1,5 @@
 /* Decodes the operations of a commit into changes of users' keys. See "What a commit shows" in
- * docs/internals/collections.md.
+ * engine/collections/README.md.
  *
  * The functions read nothing but the commit and allocate nothing. All results point into the commit's body. */
 #ifndef DW_ENGINE_COLLECTIONS_CHANGES_H

@@ -1,4 +1,4 @@
-/* Collections: hashes, lists, sets, sorted sets and streams. docs/internals/collections.md describes the stored form.
+/* Collections: hashes, lists, sets, sorted sets and streams. engine/collections/README.md describes the stored form.
  *
  * A collection is a metadata value under the user's key, plus records that only the collection's type understands
  * (records.h). A small collection keeps its records inside that value. A large one stores each record under its own

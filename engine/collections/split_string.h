@@ -1,5 +1,5 @@
 /* Split strings: long strings that are stored in pieces, so that appending to one or changing its expiry time logs only
- * what changes. docs/internals/collections.md describes the stored form.
+ * what changes. engine/collections/README.md describes the stored form.
  *
  * Such a string is a large collection of the type VALUE_SPLIT, but every read presents it as an ordinary string. Its
  * bytes never change while it keeps its id; any other write replaces it with a plain value. So pieces that are read

@@ -36,7 +36,7 @@
  * at the level; non-increasing in k; entries from `known` on are 0. */
 enum ack_level { LEVEL_RECEIVED, LEVEL_DURABLE, LEVEL_APPLIED };
 
-/* What regions add to the marks (docs/internals/regions.md). All zero in a cluster with one region. */
+/* What regions add to the marks (engine/membership/REGIONS.md). All zero in a cluster with one region. */
 struct region_marks {
   bool required; /* the cluster has "ack-regions"; the marks already include that rule */
   enum { REGIONS_ENOUGH, REGIONS_TOO_FEW, REGIONS_NEED_ALL_VOTERS } state; /* are enough connected for that rule? */

@@ -1,4 +1,4 @@
-/* The engine's side of encryption at rest. See docs/internals/encryption.md.
+/* The engine's side of encryption at rest. See engine/encryption/README.md.
  *
  * A key record is a commit that holds the wrapped key ring. The newest record in a node's history names the key for new
  * log blocks, so every block follows a record that has its key. */

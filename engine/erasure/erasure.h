@@ -1,4 +1,4 @@
-/* Erasure, for the rest of the engine and for replication. docs/internals/erasure.md has the design.
+/* Erasure, for the rest of the engine and for replication. engine/erasure/README.md has the design.
  *
  *   erase.c      dw_erase deletes the keys and logs the record (record.h, table.c)
  *   filter.c     keeps erased data from the readers of old data (interface/filter.h)

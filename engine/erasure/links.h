@@ -1,4 +1,4 @@
-/* What links need from erasure. docs/internals/erasure.md has the rule for the values that an erasure covers. */
+/* What links need from erasure. engine/erasure/README.md has the rule for the values that an erasure covers. */
 #ifndef DW_ENGINE_ERASURE_LINKS_H
 #define DW_ENGINE_ERASURE_LINKS_H
 

@@ -1,4 +1,4 @@
-/* The record of an erasure, and the test whether it covers a key. No I/O. docs/internals/erasure.md has the layout.
+/* The record of an erasure, and the test whether it covers a key. No I/O. engine/erasure/README.md has the layout.
  *
  * A record has a keyed hash of the key or prefix instead of its name. Linked clusters and the archive get the same
  * bytes as the store. */

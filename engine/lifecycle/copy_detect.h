@@ -1,5 +1,5 @@
 /* Detects that a data directory is a copy of another one. docs/operations/backup/copying.md describes the
- * consequences, and docs/internals/data-directory.md has the byte layout of DIR/PLACE.
+ * consequences, and engine/FILES.md has the byte layout of DIR/PLACE.
  *
  * DIR/PLACE records the directory's location and the inode numbers of that file and of the directory. A copy has
  * other inode numbers. A file system snapshot has the same ones, and is detected if the original is still at the

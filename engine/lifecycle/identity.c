@@ -1,4 +1,4 @@
-/* The NODE file and a data directory's names; see identity.h. Byte table: docs/internals/data-directory.md. */
+/* The NODE file and a data directory's names; see identity.h. Byte table: engine/FILES.md. */
 #include "engine/lifecycle/identity.h"
 
 #include <inttypes.h>

@@ -1,7 +1,7 @@
 /* The membership record: the members of a cluster and its quorum settings. No I/O.
  *
  * A record also describes the version before it (`was_voter`, `old_acks`, `old_mode`), because both versions count
- * while it is pending. A node therefore needs only the newest record in its log. docs/internals/membership.md has the
+ * while it is pending. A node therefore needs only the newest record in its log. engine/membership/README.md has the
  * byte layout and the safety argument. */
 #ifndef DW_ENGINE_MEMBERSHIP_MEMBER_RECORD_H
 #define DW_ENGINE_MEMBERSHIP_MEMBER_RECORD_H

@@ -1,4 +1,4 @@
-/* Multi-primary replication, for the rest of the engine. docs/internals/multi-primary.md has the design. */
+/* Multi-primary replication, for the rest of the engine. engine/merge/README.md has the design. */
 #ifndef DW_ENGINE_MERGE_MERGE_H
 #define DW_ENGINE_MERGE_MERGE_H
 

@@ -1,5 +1,5 @@
 /* The settings and the progress of multi-primary replication, and the log leader's copy of them. Private to
- * engine/merge/. docs/internals/multi-primary.md has the stored forms. */
+ * engine/merge/. engine/merge/README.md has the stored forms. */
 #ifndef DW_ENGINE_MERGE_STATE_H
 #define DW_ENGINE_MERGE_STATE_H
 

@@ -1,5 +1,5 @@
 /* The mark in a transaction's id that shows that the id was made after a certain gap in the decider's history. Pure.
- * docs/internals/two-phase-commit.md#lost-history has the reasoning. */
+ * engine/prepared/README.md#lost-history has the reasoning. */
 #ifndef DW_ENGINE_PREPARED_ID_MARK_H
 #define DW_ENGINE_PREPARED_ID_MARK_H
 

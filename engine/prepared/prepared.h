@@ -1,4 +1,4 @@
-/* Prepared transactions, for the rest of the engine and for replication. docs/internals/two-phase-commit.md has the
+/* Prepared transactions, for the rest of the engine and for replication. engine/prepared/README.md has the
  * design. Every step is a conditional write, and needs data format 2 (engine_format_ahead). */
 #ifndef DW_ENGINE_PREPARED_PREPARED_H
 #define DW_ENGINE_PREPARED_PREPARED_H

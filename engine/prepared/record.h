@@ -1,4 +1,4 @@
-/* The stored records of prepared transactions. Pure. docs/internals/two-phase-commit.md has the layouts. */
+/* The stored records of prepared transactions. Pure. engine/prepared/README.md has the layouts. */
 #ifndef DW_ENGINE_PREPARED_RECORD_H
 #define DW_ENGINE_PREPARED_RECORD_H
 

@@ -13,7 +13,7 @@
  *   2. behind it stand exactly `blocks` whole blocks, `bytes` long together, `commits` commits in them;
  *   3. each is valid after the one before it (wal/format.h: checksums, LSN, epoch, chain), the first one after diverged_start;
  *   4. the last one ends at `end`.
- * docs/internals/data-directory.md has the byte table; tests/golden/diverged.blocks ties both to this code.
+ * engine/FILES.md has the byte table; tests/golden/diverged.blocks ties both to this code.
  */
 #ifndef DW_ENGINE_DIVERGED_H
 #define DW_ENGINE_DIVERGED_H

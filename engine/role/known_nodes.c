@@ -1,4 +1,4 @@
-/* DIR/KNOWN; see known_nodes.h. Byte table: docs/internals/data-directory.md. */
+/* DIR/KNOWN; see known_nodes.h. Byte table: engine/FILES.md. */
 #include "engine/role/known_nodes.h"
 
 #include <stdlib.h>

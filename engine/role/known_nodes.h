@@ -1,5 +1,5 @@
 /* The list of other nodes that this node has seen, and the file DIR/KNOWN that stores it. The byte layout is in
- * docs/internals/data-directory.md.
+ * engine/FILES.md.
  *
  * The list answers three questions right after a restart, before any node has connected:
  *   - Is there a follower for which the log must be retained?

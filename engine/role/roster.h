@@ -1,6 +1,6 @@
 /* A roster lists the nodes whose disks may hold the cluster's data. Unlike in the list of known nodes, a node stays in
  * it when it leaves, and is only marked when an operator removes or forgets it. No I/O and no locking.
- * docs/internals/data-directory.md has the byte layout. */
+ * engine/FILES.md has the byte layout. */
 #ifndef DW_ENGINE_ROLE_ROSTER_H
 #define DW_ENGINE_ROLE_ROSTER_H
 

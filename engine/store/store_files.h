@@ -1,4 +1,4 @@
-/* The header of an encrypted store file, and the list of which files need which key. See docs/internals/encryption.md.
+/* The header of an encrypted store file, and the list of which files need which key. See engine/encryption/README.md.
  *
  *   | magic 8 | data key id 8 | random nonce 16 | checksum 8 | the file's contents, encrypted with AES-256-CTR |
  *

@@ -1,4 +1,4 @@
-/* What the fuzz targets share. docs/contributing/fuzzing.md says how they are run and what each one checks.
+/* What the fuzz targets share. fuzz/README.md says how they are run and what each one checks.
  *
  * A target is one function of bytes. It must not crash, leak, hang or grow; and it CHECKs what must hold, above all that
  * whatever a reader accepts, the writer reproduces. With libFuzzer (./dw fuzz) it gets bytes that coverage chose; in every

@@ -12,7 +12,7 @@
  *   FAILED: somebody has more, too few answer, too stale, another candidate was faster, out of time (also while the driver
  *           still ends this node's own stream)
  *
- * If only the regions that are in sync count (docs/internals/regions.md), READING comes first: it waits for the
+ * If only the regions that are in sync count (engine/membership/REGIONS.md), READING comes first: it waits for the
  * coordinator's record of them. CLAIMING then comes before BEGINNING, and writes the new term to that record.
  *
  * If a node that is not a running primary has the longest log, FETCHING gets the missing commits from it, and ASKING is

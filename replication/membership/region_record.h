@@ -1,5 +1,5 @@
 /* The coordinator's record of the regions that are in sync, and how a node asks for it. No I/O.
- * docs/internals/regions.md explains the protocol. */
+ * engine/membership/REGIONS.md explains the protocol. */
 #ifndef DW_MEMBERSHIP_REGION_RECORD_H
 #define DW_MEMBERSHIP_REGION_RECORD_H
 

@@ -1,5 +1,5 @@
 /* Measures how long a follower is stalled by its disk and by its applier. The follower sends both totals with its
- * probes (docs/internals/protocol.md).
+ * probes (replication/protocol/README.md).
  *
  * A follower does not read from its socket while it syncs, so the primary cannot tell a slow disk from a slow
  * network. Total sync time does not tell them apart either: data that arrives during one sync forms the next group,

@@ -1,4 +1,4 @@
-/* The wire: frames and messages. docs/internals/protocol.md has the byte tables; this file has the C view of them.
+/* The wire: frames and messages. replication/protocol/README.md has the byte tables; this file has the C view of them.
  *
  * A connection carries frames in both directions: a 48-byte header and a body. A frame is valid if and only if
  *   1. magic, flags (0) and the header checksum are right;

@@ -1,7 +1,7 @@
-/* Message bodies: encode and decode, side by side so that they can be compared line by line. docs/internals/protocol.md
- * has the same offsets as tables. Decoders trust nothing but the frame's checksum: lengths fit, reserved bytes zero,
- * enums known, what later versions appended passed over; what they can't judge (is this LSN plausible?) is the state
- * machines' business.
+/* Message bodies: encode and decode, side by side so that they can be compared line by line.
+ * replication/protocol/README.md has the same offsets as tables. Decoders trust nothing but the frame's checksum:
+ * lengths fit, reserved bytes zero, enums known, what later versions appended passed over; what they can't judge (is
+ * this LSN plausible?) is the state machines' business.
  */
 #include <stdio.h>
 #include <stdlib.h>

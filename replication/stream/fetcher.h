@@ -1,4 +1,4 @@
-/* Asking a peer for blocks to repair a log with: a pure state machine, one per connection (docs/internals/protocol.md, "Repair").
+/* Asking a peer for blocks to repair a log with: a pure state machine, one per connection (replication/protocol/README.md, "Repair").
  *
  *   fetcher_ask(from, upto) --> FETCH ...            ... FETCHED --> fetcher_take: blocks, or none
  *        ^                                           ... REFUSE  --> failed: the peer does not have them, and why

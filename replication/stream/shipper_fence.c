@@ -1,4 +1,4 @@
-/* Answering a candidate (promotion.h; docs/internals/protocol.md, "Promises"): one question, one answer, in turns.
+/* Answering a candidate (promotion.h; replication/protocol/README.md, "Promises"): one question, one answer, in turns.
  *
  * The driver answers: what is promised must be durable, and the stream that it ends is another connection's. A
  * candidate is no follower: it has no marks and pins no log.

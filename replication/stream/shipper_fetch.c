@@ -1,4 +1,5 @@
-/* Answering somebody who repairs his log (docs/internals/protocol.md, "Repair"): one question, one answer, in turns.
+/* Answering somebody who repairs his log (replication/protocol/README.md, "Repair"): one question, one answer, in
+ * turns.
  *
  * The asker is no follower: it has no marks, is in no quorum, and its connection ends with the first thing we can't
  * give. What it gets is bounded twice: MSG_FETCH_BYTES (or one block) in an answer, and SHIP_FETCH_BYTES_PER_S over all

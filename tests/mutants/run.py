@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that the simulator or a unit test detects each deliberate bug: docs/contributing/simulation.md#mutation-tests.
+"""Checks that the simulator or a unit test detects each deliberate bug: tests/sim/README.md#mutation-tests.
 
 A mutant is caught only if its pinned seed or test passes without the patch, and fails with the patch in the expected way.
 """

@@ -1,4 +1,4 @@
-/* The simulator's world: one thread, one seed, virtual time. docs/contributing/simulation.md says what it does and checks.
+/* The simulator's world: one thread, one seed, virtual time. tests/sim/README.md says what it does and checks.
  *
  *   sim_main.c       command line, many seeds, sums
  *   sim_world.c      events in order of virtual time; nodes: opening, stepping, crashing, closing

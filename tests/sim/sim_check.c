@@ -1,4 +1,4 @@
-/* The invariants. Each violation names one; docs/contributing/simulation.md explains them.
+/* The invariants. Each violation names one; tests/sim/README.md explains them.
  *
  * What a node says is compared with what its disk holds (ground truth) and with the tree of histories (sim_model.c);
  * what a writer was told with both; what a reader saw with the state that the tree has for the node's applied position.

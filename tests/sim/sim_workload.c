@@ -225,7 +225,7 @@ static void read_session(struct world *w, struct sim_node *n) {
   struct wreq *q = w->reqs; /* the newest first */
   for (uint64_t skip = rng_below(&w->r_work, 8); q && (q->state != WRITE_OK || skip); q = q->next) skip -= skip > 0;
   if (!q) return;
-  /* A follower that has applied what the primary lost knows LSNs of another history: docs/contributing/simulation.md.
+  /* A follower that has applied what the primary lost knows LSNs of another history: tests/sim/README.md.
    */
   const struct sim_node *p = roles_root(w, n);
   if (q->lost || !p || !p->tail || (n->applied && !model_before(w, n->applied, p->tail))) return;

@@ -1,4 +1,4 @@
-"""Runs real daemons with every feature on, under faults and an operator's actions. See docs/contributing/soak.md."""
+"""Runs real daemons with every feature on, under faults and an operator's actions. See tests/soak/README.md."""
 
 import argparse
 import atexit

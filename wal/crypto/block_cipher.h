@@ -2,7 +2,7 @@
  *
  * A nonce is an 8-byte salt and a 4-byte counter, and both start at random values. The salt also selects a sub-key of
  * the data key. Each writer draws its own nonce and never stores it for reuse, so copied and restored directories do
- * not repeat one. docs/internals/encryption.md has the bound on collisions. */
+ * not repeat one. engine/encryption/README.md has the bound on collisions. */
 #ifndef DW_WAL_CRYPTO_BLOCK_CIPHER_H
 #define DW_WAL_CRYPTO_BLOCK_CIPHER_H
 

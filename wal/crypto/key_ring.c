@@ -1,4 +1,4 @@
-/* See key_ring.h. The serialized form is in docs/internals/encryption.md. */
+/* See key_ring.h. The serialized form is in engine/encryption/README.md. */
 #include "wal/crypto/key_ring.h"
 
 #include <inttypes.h>

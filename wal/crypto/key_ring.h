@@ -1,4 +1,4 @@
-/* The key ring: all data keys that a node has ever seen. See docs/internals/encryption.md.
+/* The key ring: all data keys that a node has ever seen. See engine/encryption/README.md.
  *
  * A ring only grows, so a file stays readable even if the commit that announced its key was lost in a failover. Key
  * ids are random. All functions are thread-safe, and lookups never wait for the disk or for the master key's source.

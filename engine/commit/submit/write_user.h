@@ -1,5 +1,5 @@
 /* Records which user made a write. A commit stores the user id in the EXT_USER item of its extension
- * (docs/internals/wal-format.md).
+ * (wal/FORMAT.md).
  *
  * A front end sets the user of its thread. All writes that the thread then submits, through any function, are
  * recorded under that user. The engine's own writes have no user, and neither does any write in a log of format 1. */

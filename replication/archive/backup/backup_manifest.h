@@ -1,5 +1,5 @@
 /* The manifest and object names of a base backup. A base backup consists of the files of a checkpoint, split into
- * chunks, and a manifest. No I/O. See docs/internals/archive-format.md for the byte layout.
+ * chunks, and a manifest. No I/O. See replication/archive/FORMAT.md for the byte layout.
  *
  *   CLUSTER/base/LSN-ID          the manifest, written last
  *   CLUSTER/pieces/SET/HASH      a chunk, named by its XXH3-128 hash

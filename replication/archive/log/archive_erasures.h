@@ -1,4 +1,4 @@
-/* The records of erasures in an archive. See docs/internals/erasure.md.
+/* The records of erasures in an archive. See engine/erasure/README.md.
  *
  *   CLUSTER/erasures/ID -> key_id:u64 content checksum:u64           if key_id is 0
  *                          key_id:u64 nonce encrypted_content tag    otherwise

@@ -1,4 +1,4 @@
-/* The wrapped key rings in an archive. See docs/internals/archive-format.md.
+/* The wrapped key rings in an archive. See replication/archive/FORMAT.md.
  *
  *   CLUSTER/keys/HASH      a serialized key ring (key_ring.h), named by its XXH3-128 hash
  *

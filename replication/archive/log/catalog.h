@@ -1,5 +1,5 @@
 /* An in-memory view of one cluster's archived log: its objects, their faults, and the gaps. See
- * docs/internals/archive-format.md.
+ * replication/archive/FORMAT.md.
  *
  *   CLUSTER/log/...                     log objects (object.h)
  *   CLUSTER/index/...                   daily indexes (day_index.h)

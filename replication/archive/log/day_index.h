@@ -1,5 +1,5 @@
 /* A daily index holds the headers of the log objects whose last commit was made on that day (UTC). No I/O. See
- * docs/internals/archive-format.md for the byte layout.
+ * replication/archive/FORMAT.md for the byte layout.
  *
  *   CLUSTER/index/YYYY-MM-DD       | header | object header | object header | ... | checksum |
  *

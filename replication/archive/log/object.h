@@ -1,4 +1,4 @@
-/* The format and name of an archived log object. No I/O. See docs/internals/archive-format.md for the byte layout.
+/* The format and name of an archived log object. No I/O. See replication/archive/FORMAT.md for the byte layout.
  *
  *   CLUSTER/log/EPOCH/FIRST-LAST-CHAINHASH      | header | epoch records, if any | one or more blocks of commits |
  *

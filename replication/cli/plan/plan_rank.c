@@ -1,6 +1,6 @@
 /* Lists the placements of nodes and etcd votes, and ranks them. No I/O.
  *
- * Every placement has acks=1, ack-regions=1 and three etcd votes (docs/internals/regions.md). Two data sites need
+ * Every placement has acks=1, ack-regions=1 and three etcd votes (engine/membership/REGIONS.md). Two data sites need
  * on-region-loss=continue, and have two nodes each so that the surviving site still stores each write twice. Three
  * data sites need only one node each, because any two of them are a write quorum. */
 #include <ctype.h>

@@ -1,5 +1,5 @@
 /* Drives membership in a node: follows the engine's newest record, and carries out changes on a primary.
- * docs/internals/membership.md explains the rules. Everything runs in the loop thread unless stated otherwise. */
+ * engine/membership/README.md explains the rules. Everything runs in the loop thread unless stated otherwise. */
 #ifndef DW_NODE_MEMBERSHIP_RUN_H
 #define DW_NODE_MEMBERSHIP_RUN_H
 

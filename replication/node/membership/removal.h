@@ -1,5 +1,5 @@
 /* Keeps removed nodes out of the cluster, and retires this node when it learns of its own removal. The section
- * "Removed nodes" of docs/internals/membership.md has the rules. Loop thread, unless stated otherwise. */
+ * "Removed nodes" of engine/membership/README.md has the rules. Loop thread, unless stated otherwise. */
 #ifndef DW_NODE_MEMBERSHIP_REMOVAL_H
 #define DW_NODE_MEMBERSHIP_REMOVAL_H
 

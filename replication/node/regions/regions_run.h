@@ -1,5 +1,5 @@
 /* Drives region_sync.h in a node, and passes requests for the coordinator's record of the regions to the thread that
- * talks to the coordinator. docs/internals/regions.md explains the protocol. */
+ * talks to the coordinator. engine/membership/REGIONS.md explains the protocol. */
 #ifndef DW_NODE_REGIONS_RUN_H
 #define DW_NODE_REGIONS_RUN_H
 

@@ -1,6 +1,6 @@
 /* Reads and writes DIR/FOLLOW, which records the node to follow, or that this node was promoted. An instruction from
  * an operator or a new primary overrides the configured role and primary across restarts, until those settings are
- * changed. The format is in docs/internals/data-directory.md.
+ * changed. The format is in engine/FILES.md.
  *
  * The file is not used under automatic failover. */
 #ifndef DW_NODE_ROLE_FOLLOW_FILE_H

@@ -1,5 +1,5 @@
 /* Lets a primary that is about to close ask a follower to take over. The request is a FENCE on the replication port
- * (docs/internals/protocol.md), so it needs no client port. The follower then performs an ordinary switchover. */
+ * (replication/protocol/README.md), so it needs no client port. The follower then performs an ordinary switchover. */
 #ifndef DW_REPLICATION_NODE_TAKE_OVER_H
 #define DW_REPLICATION_NODE_TAKE_OVER_H
 

@@ -1,5 +1,5 @@
 /* Adds the rules for regions to the marks of one set of voters; a part of ack_voters.h. No I/O.
- * docs/internals/regions.md explains the rules. */
+ * engine/membership/REGIONS.md explains the rules. */
 #ifndef DW_REPLICATION_ACK_REGIONS_H
 #define DW_REPLICATION_ACK_REGIONS_H
 

@@ -1,5 +1,5 @@
 /* Counts acknowledgements by the voters of a membership record; the part of ack_quorum.h for such clusters. No I/O.
- * docs/internals/membership.md explains the rules. */
+ * engine/membership/README.md explains the rules. */
 #ifndef DW_REPLICATION_ACK_VOTERS_H
 #define DW_REPLICATION_ACK_VOTERS_H
 

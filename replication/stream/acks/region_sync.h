@@ -1,5 +1,5 @@
 /* Decides on a primary which regions are in sync, and keeps the coordinator's record of them. No I/O.
- * docs/internals/regions.md explains the protocol.
+ * engine/membership/REGIONS.md explains the protocol.
  *
  *   STEADY --a region is lost or back--> TIGHTENED --> CATCHING_UP --> WRITING --done--> STEADY
  *     ^                                                    |            |   ^

@@ -1,4 +1,4 @@
-/* Tests the rules of docs/internals/membership.md with real engines. */
+/* Tests the rules of engine/membership/README.md with real engines. */
 #include "tests/integration/membership/membership_fixture.h"
 #include "tests/support/check_main.h"
 

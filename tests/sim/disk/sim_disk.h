@@ -99,7 +99,7 @@ void disk_forget_lost(struct sim_disk *);
 /* Room for the watcher's own state of a file; NULL at first; told by `gone`. */
 void **inode_slot(struct inode *);
 /* Says of a log file which of its bytes could be rebuilt from nothing but themselves, so must not rot unnoticed: see
- * docs/contributing/simulation.md. [0, proof) is followed by a synced proof that it was synced. */
+ * tests/sim/README.md. [0, proof) is followed by a synced proof that it was synced. */
 void inode_set_proof(struct inode *, uint64_t proof);
 
 #endif

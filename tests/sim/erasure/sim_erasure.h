@@ -1,4 +1,4 @@
-/* Simulates erasure within one cluster. docs/contributing/simulation.md lists the invariants.
+/* Simulates erasure within one cluster. tests/sim/README.md lists the invariants.
  *
  *   sim_erasure.c        what a seed selects, the calls of dw_erase, and the erasure job of each node
  *   sim_erasure_model.c  the erasures in each history, and what promotions must keep

@@ -1,4 +1,4 @@
-/* Simulates three linked clusters that all take writes. docs/contributing/simulation.md lists the faults and the
+/* Simulates three linked clusters that all take writes. tests/sim/README.md lists the faults and the
  * invariants.
  *
  * The engines and the links' sources and pullers are production code. Within a cluster, this simulation copies log

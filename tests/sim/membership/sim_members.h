@@ -1,4 +1,4 @@
-/* Simulates membership changes. docs/internals/membership.md has the rules that these worlds check.
+/* Simulates membership changes. engine/membership/README.md has the rules that these worlds check.
  *
  *   sim_members_model.c     the versions of the membership in each history, and the invariants
  *   sim_members_operator.c  what a seed selects, the operator's changes, and the final state

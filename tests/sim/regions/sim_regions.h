@@ -1,5 +1,5 @@
 /* Simulates the loss of regions. These are membership worlds whose nodes have regions, and most of them have a
- * coordinator. docs/internals/regions.md has the rules that they check.
+ * coordinator. engine/membership/REGIONS.md has the rules that they check.
  *
  *   sim_regions_model.c     the quorums, the etcd key `regions`, and the invariants
  *   sim_regions_operator.c  what a seed selects, the operator's settings, and the final state

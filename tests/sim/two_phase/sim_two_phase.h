@@ -1,4 +1,4 @@
-/* Simulates transfers between three clusters. docs/contributing/simulation.md lists the faults and the invariants.
+/* Simulates transfers between three clusters. tests/sim/README.md lists the faults and the invariants.
  *
  * The engines, the coordinator and the resolver's decisions are production code. Within a cluster, this simulation
  * copies log blocks to the follower by hand, because the other seeds already cover the replication protocol. */

@@ -1,4 +1,4 @@
-/* Tests the encoding of the membership record against the byte layout in docs/internals/membership.md. */
+/* Tests the encoding of the membership record against the byte layout in engine/membership/README.md. */
 #include <string.h>
 
 #include "engine/membership/member_record.h"

@@ -59,7 +59,7 @@ static int forged(const uint8_t *body, size_t n, struct msg_members *out) {
   return rc;
 }
 
-/* docs/internals/protocol.md in numbers. */
+/* replication/protocol/README.md in numbers. */
 START_TEST(the_bytes_of_members_are_the_documented_ones) {
   struct buf b = {0};
   struct msg_members m = three(), got;

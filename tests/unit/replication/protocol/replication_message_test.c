@@ -352,7 +352,7 @@ START_TEST(every_flipped_byte_is_noticed) {
 }
 END_TEST
 
-/* docs/internals/protocol.md in numbers: if this turns red, the protocol has changed and needs a new version. */
+/* replication/protocol/README.md in numbers: if this turns red, the protocol has changed and needs a new version. */
 START_TEST(the_bytes_of_every_message_are_the_documented_ones) {
   struct buf b = {0};
   struct msg_hello h = hello();
