@@ -2,6 +2,7 @@
 #include "engine/collections/records.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
+#include "engine/merge/recovery.h"
 #include "engine/merge/rules/sums.h"
 #include "engine/merge/state.h"
 #include "engine/residency/linked_copies.h"
@@ -132,12 +133,6 @@ int erasure_each_unpurged_cluster(dw_engine *e, const struct hash128 *id, unpurg
   return rc;
 }
 
-static int drop_record(struct merge *m, dw_batch *out) {
-  bool changed = false;
-  const int rc = merge_key_drop(m, out, &changed);
-  return rc || !changed ? rc : merge_save_progress(m, out);
-}
-
 /* ---- merge records --------------------------------------------------------------------------------- */
 
 static int match_record(struct cleanup *c, struct slice record_key, struct merge_key *k, struct erasure **r) {
@@ -179,6 +174,14 @@ static int load(struct cleanup *c, struct write_view *v, struct slice record_key
   l->rule = merge_rule_of(&l->m->state, l->key.key);
   merge_visible(&l->m->record, &l->rule, &l->shown);
   return DW_OK;
+}
+
+static int drop_record(const struct loaded *l, dw_batch *out) {
+  bool changed = false;
+  const bool has_stock = l->rule.kind == MERGE_BOUNDED && l->shown.exists; /* only in a restore */
+  int rc = has_stock ? recovery_note_erased_stock(l->m, l->key.key, &changed) : DW_OK;
+  if (rc == DW_OK) rc = merge_key_drop(l->m, out, &changed);
+  return rc || !changed ? rc : merge_save_progress(l->m, out);
 }
 
 /* Increments have no time, so a counter that survives the requester's own delete is left alone. */
@@ -302,7 +305,7 @@ static bool may_keep_older(struct cleanup *c, const struct merge_key *k) {
  * cancelling its earlier steps would make it negative in a cluster that has the later ones. */
 static int remove_all_versions(struct write_view *v, dw_batch *out, struct loaded *l) {
   const int rc = l->rule.kind == MERGE_BOUNDED
-                     ? drop_record(l->m, out)
+                     ? drop_record(l, out)
                      : merge_key_update(l->m, v, out, &l->key, &(struct merge_update){.kind = MERGE_EXPIRE});
   return rc ? rc : merge_key_show(v, out, &l->key, l->rule, &(struct merge_visible){0});
 }
@@ -422,11 +425,11 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
   if (rc || !l.m->stored.len) return rc;
   if (c->restoring && !l.erasure->remote) {
     const enum later_part part = later_writes_find(c->later, database_ns(l.key.database), l.key.key);
-    return part != LATER_NOTHING && !merge_can_drop(&l.m->record, &l.rule) ? DW_OK : drop_record(l.m, out);
+    return part != LATER_NOTHING && !merge_can_drop(&l.m->record, &l.rule) ? DW_OK : drop_record(&l, out);
   }
   const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
   if (!l.shown.exists && older) {
-    if (!needs_sums(c, &l)) return drop_record(l.m, out);
+    if (!needs_sums(c, &l)) return drop_record(&l, out);
     cleanup_postpone(c, l.erasure->recorded_lsn,
                      "a linked cluster that shares erased stock to return, or to be forgotten");
     return DW_OK;

@@ -53,6 +53,42 @@ int recovery_note_owner(struct merge *m, dw_batch *out) {
   return m->state.recovery.has_owner ? DW_OK : put_owner(m, out, engine_cluster_id(m->engine));
 }
 
+/* ---- erased stock ---------------------------------------------------------------------------------- */
+
+static struct merge_row *erased_stock_row(const struct merge_rows *progress) {
+  EACH_ROW(r, progress, ROW_ERASED_STOCK) {
+    if (r->prefix_n == sizeof r->prefix) return r;
+  }
+  return NULL;
+}
+
+static size_t bit_of(struct slice key) {
+  return hash64(key.data, key.n) % (8 * (size_t)DW_MAX_PREFIX_BYTES);
+}
+
+bool recovery_has_erased_stock(const struct merge_rows *progress, struct slice key) {
+  const struct merge_row *r = erased_stock_row(progress);
+  return r && r->prefix[bit_of(key) / 8] >> bit_of(key) % 8 & 1;
+}
+
+int recovery_note_erased_stock(struct merge *m, struct slice key, bool *changed) {
+  struct merge_rows *progress = &m->state.progress;
+  if (recovery_has_erased_stock(progress, key)) return DW_OK;
+  struct merge_row added = {.kind = ROW_ERASED_STOCK, .prefix_n = sizeof added.prefix}, *r = erased_stock_row(progress);
+  (r ? r : &added)->prefix[bit_of(key) / 8] |= (uint8_t)(1u << bit_of(key) % 8);
+  m->trigger->loaded = false;
+  *changed = true;
+  return r ? DW_OK : merge_rows_add(progress, &added);
+}
+
+static int forget_erased_stock(struct merge *m, dw_batch *out) {
+  struct merge_rows *progress = &m->state.progress;
+  struct merge_row *r = erased_stock_row(progress);
+  if (!r) return DW_OK;
+  memmove(r, &progress->at[--progress->count], sizeof *r);
+  return merge_save_progress(m, out);
+}
+
 /* ---- waiting --------------------------------------------------------------------------------------- */
 
 static bool is_of_other_cluster(const struct merge_state *s, const struct merge_row *r) {
@@ -137,7 +173,8 @@ int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *wa
   *waiting = w.stock || w.other;
   if (*waiting && merge_origin_compare(s->marked, m->origin)) (void)merge_writer_of(m, v);
   if (s->recovery.is_catching_up && !w.other) merge_upkeep_settings_changed(m, write_view_lsn(v));
-  return put_owner(m, out, w.other ? catching_up : w.stock ? only_stock_waits : engine_cluster_id(m->engine));
+  const int rc = *waiting ? DW_OK : forget_erased_stock(m, out);
+  return rc ? rc : put_owner(m, out, w.other ? catching_up : w.stock ? only_stock_waits : engine_cluster_id(m->engine));
 }
 
 /* ---- reservations ---------------------------------------------------------------------------------- */

@@ -23,6 +23,11 @@ int recovery_check(const struct merge *, struct slice key, const char *action);
 /* Call it before `joined` replaces the loaded record. If that brings back a lost write, the write may have been a
  * refund. So the key's open reservations then lose theirs. */
 int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
+/* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes
+ * that in the progress, until the recovery ends. The second takes any cluster's progress. It can also return true for
+ * another key, because only 11 bits of a hash remain of the erased name. */
+int recovery_note_erased_stock(struct merge *, struct slice key, bool *changed);
+bool recovery_has_erased_stock(const struct merge_rows *progress, struct slice key);
 /* Records which cluster has the rights, unless that is known. */
 int recovery_note_owner(struct merge *, dw_batch *out);
 /* Ends the recovery, or makes a write for the other clusters to confirm and sets *waiting. The caller saves the mark.

@@ -25,6 +25,7 @@ enum merge_row_kind {
   ROW_SKIPPED = 'k',   /* a snapshot brought deletes of `origin` within `prefix`, up to `number`, that the log lacks */
   ROW_FORGOTTEN = 'f', /* `holder` has forgotten the cluster of `origin`, and names the heir `number` (forget.c) */
   ROW_HEARD = 'h', /* `holder` has sent its progress within `prefix` since the gap at the LSN `number` (recovery.c) */
+  ROW_ERASED_STOCK = 'x', /* `prefix` is a bitmap of the hashes of stock keys that a restore has erased (recovery.c) */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */

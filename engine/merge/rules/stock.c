@@ -121,3 +121,21 @@ bool stock_builds_on_dropped(const struct merge_record *r, const struct merge_re
   }
   return false;
 }
+
+bool stock_may_build_on_erased(const struct merge_record *r, const struct merge_record *theirs, bool has_third_cluster,
+                               merge_progress_fn merged, void *arg) {
+  for (uint32_t i = 0; i < r->sums_n; i++) {
+    const uint64_t account = r->sums[i].account;
+    uint64_t dropped = 0;
+    bool has_later_step = has_third_cluster;
+    for (const struct merge_sum *s = r->sums; account > MERGE_ACCOUNT_REQUESTS && s < r->sums + r->sums_n; s++) {
+      if (s->account != account || merge_record_sum_lsn(theirs, s) >= s->lsn) continue;
+      if (s->lsn <= merged(arg, s->origin))
+        dropped += sum_amount(s);
+      else
+        has_later_step = true;
+    }
+    if (dropped && has_later_step) return true;
+  }
+  return false;
+}

@@ -171,6 +171,75 @@ def a_restore_to_an_earlier_point_passes_the_erasure_on(here, there):
     assert not m.find(here.dir, there.dir)
 
 
+def restore_before_erasure(node, url, lsn):
+    pass_tolerance()
+    erase(node, "--prefix", "stock")
+    dabbawal("backup", url, "--from", node.resp)
+    node.stop().dir = "restored"
+    dabbawal("restore", url, node.dir, "--go-on", "--to-lsn", lsn)
+
+
+def await_stock(nodes, key, amount):
+    for source in nodes * 2:
+        deliver(source, *nodes)
+    stocks = [node.call("GET", key) for node in nodes]
+    assert stocks == [amount] * len(nodes), (key, stocks)
+
+
+def sell_and_restock_around_a_restore(here, there, first):
+    """The other cluster has one sum for its sale and its new stock. `first` takes the first snapshot."""
+    url = link_with_rule(here, there, "stock", "bounded")
+    here.pipeline("INCRBY stock 2", "INCRBY stock:both 2", "INCR stock:unshared")
+    await_("the shares", lambda: all([there.name, 1, 0] in there.call("DW.SHARES", key) for key in ("stock", "stock:both")))
+    here.pipeline("DECR stock", "DECR stock:both")
+    await_stock([here, there], "stock", "1")
+    dabbawal("link", "pause", here.resp, there.name)
+    lsn = archive(here)
+    dabbawal("link", "resume", here.resp, there.name)
+    there.pipeline("DECR stock", "DECR stock:both")
+    deliver(there, here)
+    dabbawal("link", "remove", there.resp, here.name)
+    here.call("DECR", "stock:unshared")
+    restore_before_erasure(here, url, lsn)
+    there.pipeline("INCRBY stock 5", "INCRBY stock:both 5")
+    here.start().call("INCRBY", "stock:both", 2)
+    dabbawal("link", "remove", here.resp, there.name)
+    second = there if first is here else here
+    pull(first, second)
+    pull(second, first)
+    for key, amount in (("stock", "5"), ("stock:both", "7"), ("stock:unshared", None)):
+        await_stock([here, there], key, amount)
+
+
+def the_snapshot_of_a_restored_cluster_loses_no_new_stock(here, there):
+    sell_and_restock_around_a_restore(here, there, here)
+
+
+def a_snapshot_from_a_restored_cluster_loses_no_new_stock(here, there):
+    sell_and_restock_around_a_restore(here, there, there)
+
+
+def a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has(here, there, third):
+    url = link_with_rule(here, there, "stock", "bounded")
+    start_named(third)
+    dabbawal("merge", "set", third.resp, "stock", "bounded")
+    pull(third, here)
+    pull(here, third)
+    here.call("INCR", "stock")
+    await_stock([here, there, third], "stock", "1")
+    lsn = archive(here)
+    dabbawal("link", "pause", there.resp, here.name)
+    here.call("DECR", "stock")
+    deliver(here, third)
+    third.stop()
+    restore_before_erasure(here, url, lsn)
+    here.start()
+    dabbawal("link", "resume", there.resp, here.name)
+    deliver(here, there)
+    third.start().call("INCRBY", "stock", 5)
+    await_stock([here, there, third], "stock", "5")
+
+
 def the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes(here, there):
     m, txn = Markers(), token()
     url = link_with_rule(here, there, "gone:home", f"home:{here.name}")
@@ -207,7 +276,7 @@ def a_primary_that_cannot_record_reservations_gets_no_write(old, new):
     shared, lost = token(), token()
     old.start("--node-id", 1).pipeline("SET stock 100", reserve(shared))
     file = diverge(old.stop(), new, lambda node: node.pipeline(("DW.CONFIRM", shared), reserve(lost), ("DW.CONFIRM", lost)))
-    for unknown in (b"DW.REPLAYED", b"DW.REPLAYED\r\n$9\r\nCONFIRMED"):
+    for unknown in (b"DW.REPLAYED", b"DW.REPLAYED\r\n$7\r\nPENDING"):
         with relay_to(new, b"never sent", None, unknown=unknown) as address:
             says(dabbawal("diverged", "replay", file, "--to", address, code=None), "nothing was written", "upgrade it first")
     new.call("DW.CANCEL", shared)
@@ -230,7 +299,8 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     assert here.start().call("MGET", "stock", "other") == [None, "kept"]
 
 
-play(a_restore_to_an_earlier_point_passes_the_erasure_on,
+play(the_snapshot_of_a_restored_cluster_loses_no_new_stock, a_snapshot_from_a_restored_cluster_loses_no_new_stock,
+     a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has, a_restore_to_an_earlier_point_passes_the_erasure_on,
      a_restore_keeps_the_sums_that_another_cluster_still_has, the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes,
      a_replay_neither_returns_a_reservation_twice_nor_keeps_it_for_ever,
      a_restore_to_the_middle_of_an_erasure_has_no_linked_data, a_primary_that_cannot_record_reservations_gets_no_write,
