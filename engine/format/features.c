@@ -33,9 +33,10 @@ int features_check(dw_engine *e, uint32_t feature) {
   if (rc) return rc;
   known_check_feature(e, feature, &decision);
   if (decision.may) return DW_OK;
-  return dw_fail(DW_UNSUPPORTED,
-                 "nothing was written: the feature '%s' can be enabled only when all nodes support it; waiting for %s",
-                 block_feature_names(feature).text, upgrade_describe_blockers(&decision, blockers));
+  dw_fail(DW_UNSUPPORTED,
+          "nothing was written: the feature '%s' can be enabled only when all nodes support it; waiting for %s",
+          block_feature_names(feature).text, upgrade_describe_blockers(&decision, blockers));
+  return dw_fail_reason(DW_UNSUPPORTED, REASON_NEEDS_ALL_NODES);
 }
 
 /* Until the enabling commit is applied, every commit that uses the feature enables it again. That is harmless, and it

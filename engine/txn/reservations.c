@@ -67,6 +67,15 @@ int reservation_get(struct write_view *v, const uint8_t id[RESERVATION_ID_BYTES]
   return write_view_get(v, NS_RESERVATIONS, key, id_key(id, key), see, r);
 }
 
+static bool is_pending(const struct reservation *r) {
+  return !r->amount && r->left;
+}
+
+int reservation_get_for_client(struct write_view *v, const dw_token *id, struct reservation *r) {
+  const int rc = reservation_get(v, id->bytes, r);
+  return rc == DW_OK && is_pending(r) ? token_fail_pending() : rc;
+}
+
 static int put(dw_engine *e, struct write_view *v, dw_batch *out, const struct reservation *r) {
   uint8_t head[HEAD_BYTES], key[RESERVATION_DUE_BYTES];
   struct buf val = {0};
@@ -159,12 +168,16 @@ bool reservation_anonymize_confirmed(const struct wal_op *op, uint8_t record[RES
 }
 
 /* With its amount, the record would be subtracted once more if this commit were replayed too. */
-int reservation_record_replayed(struct write_view *v, const dw_token *id, dw_batch *out, bool *added) {
+int reservation_record_replayed(struct write_view *v, const dw_token *id, bool pending, dw_batch *out, bool *added) {
   struct reservation r = {.reserved = write_view_lsn(v)};
   int rc = reservation_get(v, id->bytes, &r);
-  *added = rc == DW_NOT_FOUND || (rc == DW_OK && r.state != RESERVATION_HELD && r.state != RESERVATION_CONFIRMED);
-  if (*added && (rc = clear_details(&r)) == DW_OK)
-    rc = put_ended(write_view_engine(v), v, out, &r, RESERVATION_CONFIRMED);
+  *added = rc == DW_NOT_FOUND ||
+           (rc == DW_OK && !pending && r.state != RESERVATION_HELD && r.state != RESERVATION_CONFIRMED);
+  if (*added && pending && token_check_not_revoked(v, id) == DW_CONFLICT) *added = false, rc = DW_OK;
+  if (*added && (rc = clear_details(&r)) == DW_OK) {
+    r.left = pending;
+    rc = put_ended(write_view_engine(v), v, out, &r, pending ? RESERVATION_CANCELLED : RESERVATION_CONFIRMED);
+  }
   buf_free(&r.key);
   return rc;
 }
@@ -225,6 +238,7 @@ int reservation_confirmed(dw_engine *e, const dw_token *id, dw_lsn *lsn) {
   const int rc = get_applied(e, id, &r);
   buf_free(&r.key);
   if (rc == DW_NOT_FOUND) return engine_token_look(e, id, lsn) == DW_CONFLICT ? DW_CONFLICT : rc;
+  if (rc == DW_OK && is_pending(&r)) return token_fail_pending();
   *lsn = r.ended;
   return rc || r.state == RESERVATION_CONFIRMED ? rc : DW_NOT_FOUND;
 }
@@ -298,7 +312,7 @@ static int decide_reserve(void *arg, struct write_view *v, dw_batch *out) {
   struct reservation r = {.state = 0};
   a->result = (struct plan_result){.failed = UINT32_MAX};
   write_view_use_prefetched(v, a->prefetched);
-  int rc = reservation_get(v, a->id->bytes, &r);
+  int rc = reservation_get_for_client(v, a->id, &r);
   if (rc == DW_OK)
     rc = again(v, a, &r);
   else if (rc == DW_NOT_FOUND)
@@ -364,7 +378,7 @@ static int decide_end(void *arg, struct write_view *v, dw_batch *out) {
   struct asked *a = arg;
   struct reservation r = {.state = 0};
   struct counter_deltas notes = {.n = 0};
-  int rc = reservation_get(v, a->id->bytes, &r);
+  int rc = reservation_get_for_client(v, a->id, &r);
   const bool confirms = a->end == RESERVATION_CONFIRMED;
   if (rc == DW_OK && !r.amount && r.state != RESERVATION_CONFIRMED) rc = DW_NOT_FOUND; /* it was erased */
   if (rc == DW_NOT_FOUND) {

@@ -19,7 +19,9 @@
  * reservations. Reservations made by release 3a33994 are not bound, and are refunded to whichever counter has the
  * key.
  *
- * An anonymous record has the amount 0 and a zero byte as its key. It only keeps a retry from reserving again. */
+ * An anonymous record has the amount 0 and a zero byte as its key. It only keeps a retry from reserving again. If its
+ * `left` is 1, the id is pending like a token (token_internal.h). Ids need their own mark because they outlive tokens.
+ */
 #ifndef DW_ENGINE_TXN_RESERVATIONS_H
 #define DW_ENGINE_TXN_RESERVATIONS_H
 
@@ -48,6 +50,8 @@ bool reservation_counter_key(const struct wal_op *, const uint8_t **key, size_t 
 /* Looks up a reservation from a decide function. Returns DW_NOT_FOUND, DW_UNSUPPORTED if a newer release wrote the
  * record, or an error of write_view_get. */
 int reservation_get(struct write_view *, const uint8_t id[RESERVATION_ID_BYTES], struct reservation *);
+int reservation_get_for_client(struct write_view *, const dw_token *id,
+                               struct reservation *); /* refuses a pending id */
 /* Ends a held reservation. Refunds the amount unless the new state is CONFIRMED, and returns the errors of
  * counter_add. */
 int reservation_end(dw_engine *, struct write_view *, dw_batch *out, struct reservation *, enum reservation_state,
@@ -64,8 +68,8 @@ bool reservation_anonymize_confirmed(const struct wal_op *, uint8_t record[RESER
 size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_DUE_BYTES]);
 
 /* Checks this node's applied data for a confirmation that was found in a diverged log. Returns DW_OK and the LSN if
- * the reservation is confirmed here too, DW_CONFLICT if dw_outcome has revoked the id, and DW_NOT_FOUND otherwise.
- * Any thread may call it. */
+ * the reservation is confirmed here too, DW_CONFLICT if dw_outcome has revoked the id, DW_TIMEOUT if it is pending,
+ * and DW_NOT_FOUND otherwise. Any thread may call it. */
 int reservation_confirmed(dw_engine *, const dw_token *id, dw_lsn *);
 /* Like conditional_write, for a write about an existing reservation. It starts with the mode of its counter's policy,
  * so that an async prefix needs no followers. Any thread. */
@@ -79,8 +83,8 @@ int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id
                        const struct conditional_write *also, dw_lsn *);
 
 /* For a confirmation that a failover has lost, once a replay has subtracted its amount. Records the id as confirmed,
- * and sets *added, unless it is confirmed or held here. */
-int reservation_record_replayed(struct write_view *, const dw_token *id, dw_batch *out, bool *added);
+ * and sets *added, unless it is confirmed or held here. With `pending`, it makes an unknown id pending instead. */
+int reservation_record_replayed(struct write_view *, const dw_token *id, bool pending, dw_batch *out, bool *added);
 
 /* ---- reservations_expire.c -------------------------------------------------------------------------------- */
 

@@ -50,7 +50,7 @@ int token_record_see(void *arg, const char *val, size_t n) {
   const uint8_t *p = (const uint8_t *)val;
   uint32_t added = 0;
   const size_t len = n > FIXED_BYTES ? varint32_get(p + FIXED_BYTES, n - FIXED_BYTES, &added) : 0;
-  if (!len || (*p != TOKEN_DONE && *p != TOKEN_REVOKED) || added > RESULTS || n - FIXED_BYTES - len < 8 * (size_t)added)
+  if (!len || *p < TOKEN_DONE || *p > TOKEN_PENDING || added > RESULTS || n - FIXED_BYTES - len < 8 * (size_t)added)
     return dw_fail(DW_UNSUPPORTED, "nothing was done: the record of this idempotency token was stored by a newer "
                                    "release, and this release cannot read it");
   *r = (struct token_record){.kind = *p, .lsn = get_u64(p + 1), .result = {.failed = UINT32_MAX, .added_n = added}};
@@ -172,6 +172,12 @@ static int can_be_new(struct write_view *v, const dw_token *t) {
 
 /* ---- deciding ---------------------------------------------------------------------------------------- */
 
+int token_fail_pending(void) {
+  return dw_fail(DW_TIMEOUT,
+                 "this attempt did nothing, but `dabbawal diverged replay` is applying an earlier one that a "
+                 "failover had lost. Try again with the same token or id, never with a new one");
+}
+
 int token_check(struct write_view *v, const dw_token *t, struct plan_result *result, struct buf *extra, bool *repeats) {
   struct token_record r;
   int rc = look(v, t, &r, extra);
@@ -179,6 +185,7 @@ int token_check(struct write_view *v, const dw_token *t, struct plan_result *res
   if (rc == DW_NOT_FOUND) return can_be_new(v, t);
   if (rc) return rc;
   if (r.kind == TOKEN_REVOKED) return refuse_revoked(&r);
+  if (r.kind == TOKEN_PENDING) return token_fail_pending();
   *repeats = true;
   *result = r.result;
   write_view_mark_retry(v, r.lsn);
@@ -191,15 +198,16 @@ int token_record_write(struct write_view *v, const dw_token *t, const struct pla
 }
 
 /* The extra byte tells the record from that of a batch whose counters happen to have these values. */
-int token_record_write_if_unused(struct write_view *v, const dw_token *t, dw_batch *out, bool *added) {
+int token_record_replayed(struct write_view *v, const dw_token *t, bool pending, dw_batch *out, bool *added) {
   const struct plan_result no_reply = {.added_n = 2, .added = {TOKEN_RESULT_IS_TEXT}};
   struct token_record r;
   int rc = look(v, t, &r, NULL);
   *added = false;
-  if (rc != DW_NOT_FOUND) return rc;
-  rc = can_be_new(v, t);
+  if (rc == DW_OK && (r.kind != TOKEN_PENDING || pending)) return DW_OK;
+  if (rc == DW_NOT_FOUND) rc = can_be_new(v, t);
   if (rc) return rc == DW_STALE ? DW_OK : rc;
   *added = true;
+  if (pending) return note(v, t, TOKEN_PENDING, NULL, NULL, out);
   return note(v, t, TOKEN_DONE, &no_reply, &(struct buf){.data = &(uint8_t){0}, .len = 1}, out);
 }
 
@@ -209,6 +217,7 @@ int token_was_replayed(struct write_view *v, const dw_token *t, bool *replayed) 
   const int rc = look(v, t, &r, &extra);
   *replayed = rc == DW_OK && extra.len == 1;
   buf_free(&extra);
+  if (r.kind == TOKEN_PENDING) return token_fail_pending();
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
@@ -223,8 +232,9 @@ struct question {
 static int look_for_write(struct write_view *v, const dw_token *t, struct token_record *r) {
   struct reservation held = {.state = 0};
   const int rc = look(v, t, r, NULL);
+  if (r->kind == TOKEN_PENDING) return token_fail_pending();
   if (rc == DW_OK ? r->kind == TOKEN_DONE : rc != DW_NOT_FOUND) return rc;
-  const int reserved = reservation_get(v, t->bytes, &held);
+  const int reserved = reservation_get_for_client(v, t, &held);
   buf_free(&held.key);
   if (reserved) return reserved == DW_NOT_FOUND ? rc : reserved;
   *r = (struct token_record){.kind = TOKEN_DONE,

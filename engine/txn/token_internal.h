@@ -10,6 +10,9 @@
  *
  * dw_outcome revokes a token that has no record, so that a delayed write with that token can no longer succeed.
  *
+ * A token is pending while an operator replays its write, which a failover has lost. Until that ends, nothing can use
+ * or revoke the token. Older releases refuse it too, because they do not know the kind.
+ *
  * Tokens begin with a timestamp, so the oldest sort first. Records below the floor were deleted by the commit that
  * raised the floor. It is unknown whether a token below the floor was used, so it is rejected. Ages are measured
  * against block timestamps, which never decrease, so all nodes reach the same decision. */
@@ -27,20 +30,23 @@
 
 /* Checks whether a write with this token has already happened. If so, sets *repeats, copies that write's result to
  * *result, and appends the record's extra bytes to `extra` unless that is NULL. Returns DW_OK for a retry or a new
- * token, DW_CONFLICT if the token was revoked, and DW_STALE if it is too old or too far in the future. */
+ * token, DW_CONFLICT if the token was revoked, DW_TIMEOUT if it is pending, and DW_STALE if it is too old or too far in
+ * the future. */
 int token_check(struct write_view *, const dw_token *, struct plan_result *result, struct buf *extra, bool *repeats);
 /* Records the write under its token. `extra` may be NULL. */
 int token_record_write(struct write_view *, const dw_token *, const struct plan_result *, const struct buf *extra,
                        dw_batch *out);
-/* Records a write without its reply, but does nothing if the token has a record or is too old. Unlike token_check, it
- * does not mark the write as a retry. */
-int token_record_write_if_unused(struct write_view *, const dw_token *, dw_batch *out, bool *added);
-int token_was_replayed(struct write_view *, const dw_token *, bool *replayed); /* that function has recorded it */
+/* Makes the token pending, or records its write without a reply. Does nothing if the token is used, revoked or too old.
+ * Unlike token_check, it does not mark the write as a retry. */
+int token_record_replayed(struct write_view *, const dw_token *, bool pending, dw_batch *out, bool *added);
+/* Tells whether that function has recorded the write. Returns DW_TIMEOUT if the token is pending. */
+int token_was_replayed(struct write_view *, const dw_token *, bool *replayed);
+int token_fail_pending(void); /* returns that error */
 /* Checks the id of a new reservation. Returns DW_CONFLICT if dw_outcome has revoked it, and DW_STALE if dw_outcome
  * may have revoked it but the record is gone. */
 int token_check_not_revoked(struct write_view *, const dw_token *);
 
-enum { TOKEN_DONE = 1, TOKEN_REVOKED = 2 };
+enum { TOKEN_DONE = 1, TOKEN_REVOKED = 2, TOKEN_PENDING = 3 };
 struct token_record {
   uint8_t kind;
   dw_lsn lsn;

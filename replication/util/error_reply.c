@@ -13,6 +13,7 @@ static const struct {
     {REASON_TLS_REQUIRED, " (reason=tls-required)", "ERR ", "this port wants TLS"},
     {REASON_UNKNOWN_NODE, " (reason=unknown-node)", "ERR ", "is known here"},
     {REASON_NEEDS_SWITCHOVER, " (reason=needs-switchover)", "ERR ", "the primary cannot remove itself"},
+    {REASON_NEEDS_ALL_NODES, " (reason=needs-all-nodes)", "ERR DW_UNSUPPORTED", "only when all nodes support it"},
     {REASON_CLIENT_MEMORY, " (reason=client-memory)", "OOM ", "this client would need"},
     {REASON_NEEDS_DESTINATION, " (reason=needs-destination)", "RESIDENCY ", "must name the URL of the archive"},
     {REASON_ID_TIME, " (reason=id-time)", "STALE ", "idempotency token"},

@@ -3,6 +3,7 @@
  *
  *  pass 0  Collect the idempotency tokens (engine/txn/token_internal.h). A write whose token the new primary
  *          has already recorded or given up is skipped. So are the changes of erased keys (replay_erased.h).
+ *          The other tokens become pending, so that no client can retry their writes meanwhile.
  *  pass 1  Collect all keys in the file and find the last operation on each (replay_plan.h).
  *  pass 2  Apply those operations in groups: GET the current value, report the change, then SET or DEL.
  *  last    Record the tokens of the replayed writes, so that a client's retry is not applied a second time.
@@ -68,7 +69,6 @@ struct question {
     ASKED_WAS_FINISHED,
     ASKED_WAS_BEGUN,
     ASKED_PLAN,
-    ASKED_RUN_LSN,
     ASKED_DEADLINE,
     ASKED_VALUE,
     ASKED_TYPE,
@@ -95,8 +95,7 @@ struct replay {
   size_t n, answered, expected;
   struct group_op *writing; /* the collection whose commands are being sent */
   uint64_t finished_earlier, doubtful;
-  dw_lsn fact_lsn; /* the answer to ASKED_RUN_LSN, or 0 */
-  size_t named;    /* number of tokens looked up so far */
+  size_t named; /* number of tokens looked up so far */
 };
 
 /* Returns the number, or 0 if the text is not a positive integer. */
@@ -107,7 +106,7 @@ static uint64_t positive(const uint8_t *text, size_t n) {
 
 static void report_token(struct replay_token *one, const struct resp_reader *reply) {
   if (one->known) return;
-  one->primary_lsn = reply->kind == ':' ? positive(reply->text.data, reply->text.len) : 0;
+  one->is_pending = reply->kind == '$';
   one->known = reply->kind == ':' || reply->kind == '+';
   if (reply->kind == ':')
     printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
@@ -133,7 +132,13 @@ static bool is_older_release(const struct resp_reader *reply) {
 
 static bool is_not_held(const struct resp_reader *reply) {
   const int rc = error_reply_parse(reply->text.data, reply->text.len).rc;
-  return rc == DW_CONFLICT || rc == DW_NOT_FOUND || is_older_release(reply);
+  return rc == DW_CONFLICT || rc == DW_NOT_FOUND;
+}
+
+/* Other errors do not depend on the element, so the replay must stop instead of leaving the element out. */
+static bool rejects_element(const struct resp_reader *reply) {
+  return resp_reader_begins(reply, "ERR ") &&
+         error_reply_parse(reply->text.data, reply->text.len).reason != REASON_NEEDS_ALL_NODES;
 }
 
 /* The erasure has also deleted what the replay had written to the key before. */
@@ -205,7 +210,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     return DW_OK;
   }
   if (reply->kind == '-' && q->what == ASKED_TO_CONFIRM && is_not_held(reply)) return DW_OK;
-  if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && resp_reader_begins(reply, "ERR ")) {
+  if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && rejects_element(reply)) {
     const struct lost_collection *l = q->op->collection;
     r->report.incomplete += l && !l->skipped && !q->op->rejected;
     r->doubtful += r->report.options->resume != NULL;
@@ -229,7 +234,6 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   switch (q->what) {
   case ASKED_CONFIRMED:
   case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;
-  case ASKED_RUN_LSN: r->fact_lsn = reply->kind == ':' ? positive(reply->text.data, reply->text.len) : 0; break;
   case ASKED_TIME: return take_time(r, reply);
   case ASKED_WAS_BEGUN: q->op->was_begun = reply->kind == ':'; break;
   case ASKED_PLAN: q->op->had_same_plan = reply->kind == ':'; break;
@@ -428,13 +432,17 @@ static int drop_erased(struct replay *r) {
 struct token_group {
   dw_token at[TOKENS_MAX];
   size_t count;
+  bool pending;
   bool confirmed; /* they are reservations */
 };
 
-/* Records the tokens as used, and empties the group. */
+/* Records the tokens as used or pending, and empties the group. */
 static int record(struct replay *r, struct token_group *tokens) {
-  const void *argv[2 + TOKENS_MAX] = {"DW.REPLAYED", "CONFIRMED"};
-  size_t argl[2 + TOKENS_MAX] = {strlen(argv[0]), strlen(argv[1])}, argc = tokens->confirmed ? 2 : 1;
+  const void *argv[3 + TOKENS_MAX] = {"DW.REPLAYED"};
+  size_t argl[3 + TOKENS_MAX], argc = 1;
+  if (tokens->pending) argv[argc++] = "PENDING";
+  if (tokens->confirmed) argv[argc++] = "CONFIRMED";
+  for (size_t i = 0; i < argc; i++) argl[i] = strlen(argv[i]);
   for (size_t i = 0; i < tokens->count; i++) argv[argc] = tokens->at[i].bytes, argl[argc++] = TOKEN_BYTES;
   const int rc = tokens->count ? ask(r, (struct question){.what = ASKED_ELSE}, argc, argv, argl) : DW_OK;
   tokens->count = 0;
@@ -503,7 +511,7 @@ static int confirm_held(struct replay *r) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const void *argv[] = {"DW.CONFIRM", r->names->list[i].token};
-    if (r->names->list[i].confirms)
+    if (r->names->list[i].confirms && !r->names->list[i].is_pending)
       rc = ask(r, (struct question){.what = ASKED_TO_CONFIRM}, 2, argv, (const size_t[]){strlen(argv[0]), TOKEN_BYTES});
     if (rc == DW_OK && r->expected == GROUP_OPS) rc = await(r);
   }
@@ -524,44 +532,21 @@ static int ask_names(struct replay *r) {
   return rc;
 }
 
-static int record_tokens(struct replay *r, bool confirmed) {
-  struct token_group tokens = {.confirmed = confirmed};
+static int record_tokens(struct replay *r, bool pending) {
+  struct token_group writes = {.pending = pending}, reservations = {.pending = pending, .confirmed = true};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
-    if (!one->known && one->confirms == confirmed) memcpy(tokens.at[tokens.count++].bytes, one->token, TOKEN_BYTES);
-    if (tokens.count == GROUP_OPS) rc = record(r, &tokens);
+    struct token_group *group = one->confirms ? &reservations : &writes;
+    if (!one->known) memcpy(group->at[group->count++].bytes, one->token, TOKEN_BYTES);
+    if (group->count == GROUP_OPS) rc = record(r, group);
   }
-  return rc ? rc : record(r, &tokens);
-}
-
-/* Sets r->fact_lsn to the LSN at which the run has first recorded the fact. */
-static int look_up_run(struct replay *r, enum replay_fact fact, bool records) {
-  struct token_group one = {.at = {replay_run_token(&r->run, fact, 0, (struct slice){0}, (struct slice){0})},
-                            .count = records};
-  int rc = record(r, &one);
-  if (rc == DW_OK) rc = ask_token(r, one.at[0], (struct question){.what = ASKED_RUN_LSN});
-  return rc ? rc : await(r);
-}
-
-/* Clients must not retry the file's writes until their tokens are recorded. This names those that did. */
-static int report_retries(struct replay *r, dw_lsn planned_lsn) {
-  int rc = look_up_run(r, RUN_ENDED, false);
-  if (rc || r->fact_lsn) return rc;
-  if ((rc = confirm_held(r)) || (rc = ask_names(r))) return rc;
-  for (const struct replay_token *one = r->names->list; one < r->names->list + r->names->n; one++)
-    if (one->primary_lsn > planned_lsn)
-      printf(
-          "warning: LSN %llu: the primary got this write's token during the replay. If a client has retried the write, "
-          "check whether its keys have it twice\n",
-          (ull)one->lsn);
-  return DW_OK;
+  if (rc == DW_OK) rc = record(r, &writes);
+  return rc ? rc : record(r, &reservations);
 }
 
 static void print_tokens(const struct replay_tokens *tokens) {
-  printf(
-      "All keys were replayed, so do not run the replay again. To finish it, send these commands before clients retry "
-      "their writes:\n");
+  printf("All keys were replayed, so do not run the replay again. To finish it, send these commands:\n");
   for (const struct replay_token *one = tokens->list; one < tokens->list + tokens->n; one++) {
     dw_token token;
     memcpy(token.bytes, one->token, TOKEN_BYTES);
@@ -602,11 +587,18 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
   return rc;
 }
 
-static enum replay_records needed_records(const struct replay_tokens *tokens, const struct replay_options *o) {
-  enum replay_records records = RECORDS_NOTHING;
-  for (size_t i = 0; i < tokens->n && !o->dry_run && !o->only_missing && records != RECORDS_CONFIRMATIONS; i++)
-    if (!tokens->list[i].known) records = tokens->list[i].confirms ? RECORDS_CONFIRMATIONS : RECORDS_TOKENS;
-  return records;
+static bool records_tokens(const struct replay_tokens *tokens, const struct replay_options *o) {
+  for (size_t i = 0; i < tokens->n && !o->dry_run && !o->only_missing; i++)
+    if (!tokens->list[i].known) return true;
+  return false;
+}
+
+/* A client may have used a token since it was looked up. Once it is pending, the answer is final. */
+static int stop_retries(struct replay *r) {
+  int rc = record_tokens(r, true);
+  if (rc == DW_OK) rc = ask_names(r);
+  if (rc == DW_OK) rc = confirm_held(r);
+  return rc ? rc : ask_names(r);
 }
 
 /* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. The
@@ -614,27 +606,21 @@ static enum replay_records needed_records(const struct replay_tokens *tokens, co
 static int make_plan(struct replay *r, struct replay_plan *plan, const char *file, const struct replay_options *o) {
   const char *address = r->erased.address;
   const bool opens_first = o->resume || (!o->dry_run && r->names->n);
-  int rc = opens_first ? replay_run_open(&r->run, address, file, needed_records(r->names, o), o) : DW_OK;
-  if (rc == DW_OK && !o->dry_run && !o->only_missing && (rc = confirm_held(r)) == DW_OK) rc = ask_names(r);
+  int rc = opens_first ? replay_run_open(&r->run, address, file, records_tokens(r->names, o), o) : DW_OK;
+  if (rc == DW_OK && records_tokens(r->names, o)) rc = stop_retries(r);
   if (rc == DW_OK) rc = replay_plan_make(plan, file, r->names, r->report.now_ms);
   if (rc || opens_first || o->dry_run || !plan->adds) return rc;
-  return replay_run_open(&r->run, address, file, RECORDS_NOTHING, o);
+  return replay_run_open(&r->run, address, file, false, o);
 }
 
 static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
   if (o->resume)
     printf("The unfinished keys follow. An increment or element that they already have is not added again\n");
-  const bool watches_retries = r->run.id[0] && r->names->n && !o->only_missing;
-  int rc = watches_retries ? look_up_run(r, RUN_PLANNED, true) : DW_OK;
-  const dw_lsn planned_lsn = r->fact_lsn;
-  if (rc == DW_OK) rc = replay_walk(file, r->names, replay_op, r);
+  int rc = replay_walk(file, r->names, replay_op, r);
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
   const bool wrote_all = rc == DW_OK;
-  if (rc == DW_OK && watches_retries) rc = report_retries(r, planned_lsn);
-  if (rc == DW_OK && needed_records(r->names, o) && (rc = record_tokens(r, false)) == DW_OK)
-    rc = record_tokens(r, true);
-  if (rc == DW_OK && watches_retries) rc = look_up_run(r, RUN_ENDED, true);
+  if (rc == DW_OK && records_tokens(r->names, o)) rc = record_tokens(r, false);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
   else if (rc && wrote_all)

@@ -102,23 +102,20 @@ static int begin_run(const struct replay_run *run, const char *address) {
               (size_t[]){strlen("DW.ONCE"), TOKEN_BYTES, strlen("DW.REPLAYED"), TOKEN_BYTES}, &kind);
 }
 
-static int check_may_record(const struct replay_run *run, const char *address, enum replay_records records) {
-  const dw_token token = token_of_run(run, RUN_MAY_RECORD);
-  const dw_bytes probe = records == RECORDS_CONFIRMATIONS ? (dw_bytes){"CONFIRMED", strlen("CONFIRMED")}
-                                                          : (dw_bytes){token.bytes, TOKEN_BYTES};
+static int check_may_record(const char *address) {
   char kind;
-  const int rc = call(address, 2, (const void *[]){"DW.REPLAYED", probe.data},
-                      (size_t[]){strlen("DW.REPLAYED"), probe.size}, &kind);
+  const int rc = call(address, 2, (const void *[]){"DW.REPLAYED", "PENDING"},
+                      (size_t[]){strlen("DW.REPLAYED"), strlen("PENDING")}, &kind);
   return rc ? dw_fail_prefix(rc, "nothing was written: this file has idempotency tokens, and a client's retry could be "
                                  "applied twice unless DW.REPLAYED records them. If the primary runs an older release, "
                                  "upgrade it first")
             : DW_OK;
 }
 
-int replay_run_open(struct replay_run *run, const char *address, const char *file, enum replay_records records,
+int replay_run_open(struct replay_run *run, const char *address, const char *file, bool records_tokens,
                     const struct replay_options *o) {
   int rc = o->resume ? take_id(run, o->resume, file, o->only_missing) : make_id(run, address, file, o->only_missing);
-  if (rc == DW_OK && records) rc = check_may_record(run, address, records);
+  if (rc == DW_OK && records_tokens) rc = check_may_record(address);
   if (rc || o->resume) return rc ? rc : find_run(run, address);
   rc = begin_run(run, address);
   if (rc == DW_OK) {

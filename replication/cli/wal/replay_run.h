@@ -18,25 +18,12 @@ struct replay_run {
 };
 
 /* What a token records. */
-enum replay_fact {
-  RUN_BEGAN,
-  RUN_MAY_RECORD,
-  KEY_WAS_MISSING,
-  ELEMENT_WRITTEN,
-  KEY_FINISHED,
-  KEY_BEGUN,
-  KEY_HAD_PLAN,
-  RUN_PLANNED,
-  RUN_ENDED
-};
-
-/* What a replay must record so that clients' retries are not applied again. Each includes the one before. */
-enum replay_records { RECORDS_NOTHING, RECORDS_TOKENS, RECORDS_CONFIRMATIONS };
+enum replay_fact { RUN_BEGAN, RUN_MAY_RECORD, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED, KEY_BEGUN, KEY_HAD_PLAN };
 
 /* Begins a run in a zeroed struct, or finds the one in options->resume. Leaves the id of a new run empty, and prints a
  * warning, if the primary is too old or denies the commands. Fails instead if the primary cannot record
- * what the replay must. */
-int replay_run_open(struct replay_run *, const char *address, const char *file, enum replay_records,
+ * the file's tokens, and `records_tokens` is set. */
+int replay_run_open(struct replay_run *, const char *address, const char *file, bool records_tokens,
                     const struct replay_options *);
 dw_token replay_run_token(const struct replay_run *, enum replay_fact, uint8_t ns, struct slice key,
                           struct slice element);

@@ -149,7 +149,7 @@ static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
   while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK) {
     if (op.type != OP_PUT) continue;
     if (op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES)
-      return op.vlen && op.val[0] == TOKEN_REVOKED ? NULL : op.key + 1;
+      return op.vlen && op.val[0] != TOKEN_DONE ? NULL : op.key + 1;
     *confirms =
         op.key[0] == NS_RESERVATIONS && op.klen == 2 + TOKEN_BYTES && op.vlen && op.val[0] == RESERVATION_CONFIRMED;
     if (*confirms) return op.key + 2;

@@ -30,9 +30,9 @@ typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_s
 struct replay_token {
   dw_lsn lsn;
   uint8_t token[TOKEN_BYTES];
-  bool confirms;      /* the token is the id of a reservation that this commit confirms */
-  bool known;         /* the new primary already has the token */
-  dw_lsn primary_lsn; /* of its write there, or 0 */
+  bool confirms;   /* the token is the id of a reservation that this commit confirms */
+  bool is_pending; /* that id is pending, so the new primary does not hold the reservation */
+  bool known;      /* the new primary already has the token */
 };
 struct replay_tokens {
   struct replay_token *list;

@@ -4,10 +4,11 @@
 import re
 import shutil
 import sys
+import types
 import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Router, dabbawal, faked_clock, tool
+from nodes import Router, dabbawal, faked_clock, peers, tool
 from processes import await_
 from replays import diverge, relay_to
 from scenes import PASSWORD, add_user, play, says
@@ -29,11 +30,11 @@ def assert_written_once(node):
     assert node.call("LRANGE", "jobs", 0, -1) == ["erased job", *JOBS]
 
 
-def interrupt(node, file, *options, before=HALFWAY, env=None):
+def interrupt(node, file, *options, before=HALFWAY, env=None, through=None):
     """Kills the node in the middle of a replay, and starts it again. Returns the output."""
-    with relay_to(node, before, node.kill) as address:
+    with relay_to(types.SimpleNamespace(resp=int(through.split(":")[1])) if through else node, before, node.kill) as address:
         said = dabbawal("diverged", "replay", file, "--to", address, *options, code=1, env=env)
-    node.start()
+    node.start().await_followers(1, counting=False)  # a feature can be enabled only after the follower has reported it
     return said
 
 
@@ -76,7 +77,7 @@ def a_purge_in_between_leaves_no_transaction_half_applied(old, new):
     assert_written_once(new)
 
 
-def a_revoked_token_does_not_turn_a_written_value_into_an_addition(old, new):
+def a_token_recorded_by_hand_does_not_turn_a_written_value_into_an_addition(old, new):
     tokens = []
 
     def write_with_reset(node):
@@ -86,19 +87,44 @@ def a_revoked_token_does_not_turn_a_written_value_into_an_addition(old, new):
 
     file = shutil.copy(diverge(old, new, write_with_reset), "copy.blocks")
     said = interrupt(new, file)
-    assert new.call("DW.OUTCOME", *tokens) is None
+    assert new.call("DW.REPLAYED", *tokens) == 1
     for _ in range(2):
         says(resume(new, file, said, code=1), '"n": cannot replay', '"q": cannot replay', '"h": cannot replay', "3 keys or elements")
         assert new.pipeline("GET n", "LRANGE q 0 -1", "HGET h f", "LRANGE jobs 0 -1") == ["15", ["b", "c"], "15", JOBS]
 
 
-def a_write_that_is_retried_in_between_is_named_once(old, new):
-    old.start("--node-id", 1)
-    retried, other = (("DW.ONCE", old.call("DW.TOKEN"), "INCR", key) for key in ("retried", "other"))
-    file = diverge(old.stop(), new, lambda node: (node.pipeline(retried, other), write(node)))
-    said = interrupt(new, file)
-    new.call(*retried)
-    assert [resume(new, file, said).count("got this write's token during the replay") for _ in range(2)] == [1, 0]
+def no_retry_repeats_a_write_during_a_replay(old, new):
+    early, once, reservation, txn = old.start("--node-id", 1).pipeline(*["DW.TOKEN"] * 4)
+    old.set("stock", 100)
+    overtakes = "DW.ONCE", early, "INCR", "early"
+    writes = [("DW.ONCE", once, "INCR", "once"), ("DW.RESERVE", reservation, "stock", 30, 3600000), ("DW.CONFIRM", reservation),
+              ("MULTI",), ("INCR", "paid"), ("DW.PREPARE", txn, "ACCEPTRISK"), ("DW.COMMIT", txn, "ACCEPTRISK")]
+
+    def retry():
+        with new.connect() as client:
+            return [str(client.ask(*words)) for words in (*writes, ("DW.OUTCOME", once), ("DW.OUTCOME", reservation))]
+
+    file = diverge(old.stop(), new, lambda node: (node.pipeline(overtakes, *writes), write(node)))
+    with relay_to(new, b"PENDING\r\n$16", lambda: new.call(*overtakes)) as address:
+        said = interrupt(new, file, through=address)
+    replies = retry()
+    assert sum("TIMEOUT" in reply for reply in replies) == 7, replies
+    resume(Router(new.processes, new).start(), file, said)
+    says(retry()[0], "DONE")
+    assert new.call("MGET", "early", "once", "stock", "paid") == ["1", "1", "70", "1"]
+
+
+def a_feature_that_must_wait_for_a_node_loses_no_element(old, new, absent):
+    file = diverge(old, new, lambda node: node.call("HINCRBY", "hash", "field", 5))
+    new.call("DW.ONCE", new.call("DW.TOKEN"), "SET", "format 2", 1)
+    flags = new.flags
+    new.stop().start(*peers(old, new, absent))
+    said = dabbawal("diverged", "replay", file, "--to", new.resp, code=2)
+    says(said, "all nodes support it")
+    new.stop().flags = flags
+    new.start().await_followers(1, counting=False)
+    resume(new, file, said)
+    assert new.call("HGET", "hash", "field") == "5"
 
 
 def a_rejected_write_fails_the_resumed_replay(old, new):
@@ -166,9 +192,9 @@ def a_replay_without_an_id_leaves_no_token_unrecorded(old, new):
         assert client.call("GET", "balance") == "5"
 
 
-play(a_write_that_is_retried_in_between_is_named_once,
+play(no_retry_repeats_a_write_during_a_replay, a_feature_that_must_wait_for_a_node_loses_no_element,
      a_purge_in_between_leaves_no_transaction_half_applied, a_rejected_write_fails_the_resumed_replay,
-     a_replay_without_an_id_leaves_no_token_unrecorded, a_revoked_token_does_not_turn_a_written_value_into_an_addition,
+     a_replay_without_an_id_leaves_no_token_unrecorded, a_token_recorded_by_hand_does_not_turn_a_written_value_into_an_addition,
      a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,
      a_key_that_the_replay_has_created_still_counts_as_missing, a_user_without_tokens_is_told_whether_to_run_it_again,
      a_replay_works_after_the_clock_was_set_back)

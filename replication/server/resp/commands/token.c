@@ -228,8 +228,8 @@ static struct cmd_spec specs[] = {
             "Runs a write command, or EXEC, at most once for this idempotency token. A retry with the same token returns the reply of the first run.", "Not in Redis. See [idempotency tokens](../guides/tokens.md)."),
     COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, PERM_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
             "Without an argument, returns a new idempotency token. With a token, attaches that token to this connection's next write or transaction.", "Not in Redis. See [idempotency tokens](../guides/tokens.md#dwtoken)."),
-    COMMAND("dw.replayed", -2, CMD_WRITES | CMD_FORMAT_2 | CMD_BAD_MULTI, PERM_WRITE, run_write_command, token_mark_replayed, NO_KEY, "dabbawal", "[CONFIRMED] token [token ...]",
-            "Used by `dabbawal diverged replay` to record up to 1,000 idempotency tokens as used, or with CONFIRMED as confirmed reservations. Returns how many of them had not been used before.", "Not in Redis."),
+    COMMAND("dw.replayed", -2, CMD_WRITES | CMD_FORMAT_2 | CMD_BAD_MULTI, PERM_WRITE, run_write_command, token_mark_replayed, NO_KEY, "dabbawal", "[PENDING] [CONFIRMED] token [token ...]",
+            "Used by `dabbawal diverged replay` to record up to 1,000 idempotency tokens as used, or with CONFIRMED as confirmed reservations. With PENDING, their writes fail with `TIMEOUT` until they are recorded. Returns how many of them had not been used before.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(token_commands, specs);

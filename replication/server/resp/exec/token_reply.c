@@ -234,8 +234,9 @@ int token_record_use(const struct write_token *t, uint64_t fingerprint, bool res
 }
 
 int token_mark_replayed(struct key_command *e, const struct cmd *cmd) {
-  const bool confirms = cmd_is(cmd, 1, "confirmed");
-  const size_t first = confirms ? 2 : 1;
+  const bool pending = cmd_is(cmd, 1, "pending");
+  const bool confirms = cmd->argc > 1u + pending && cmd_is(cmd, 1u + pending, "confirmed");
+  const size_t first = 1u + pending + confirms;
   long long count = 0;
   dw_token id;
   if (!e->log || cmd->argc > first + REPLAYED_MAX)
@@ -244,7 +245,8 @@ int token_mark_replayed(struct key_command *e, const struct cmd *cmd) {
     if (!token_parse(cmd, i, &id)) return resp_error(e->reply, NOT_A_TOKEN);
   for (size_t i = first; i < cmd->argc && token_parse(cmd, i, &id); i++) {
     bool added;
-    const int rc = (confirms ? reservation_record_replayed : token_record_write_if_unused)(e->log, &id, e->out, &added);
+    const int rc =
+        (confirms ? reservation_record_replayed : token_record_replayed)(e->log, &id, pending, e->out, &added);
     if (rc) return rc;
     count += added;
   }
