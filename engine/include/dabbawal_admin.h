@@ -13,9 +13,10 @@ extern "C" {
  * sizeof(dw_options). These fields are applied, all or none: mode, ack, durability, ack_timeout_ms, sync_interval_ms,
  * priority, zstd_level, retain_bytes, retain_ms, scrub_bytes_per_s, scrub_interval_ms, token_ms, token_bytes and
  * catch_up_bytes_per_s. Writes in progress keep their settings. The other fields cannot change; if one differs, the
- * call logs a warning. A string is read only if its pointer differs from the one given to dw_open.
- * Any thread. Errors: DW_READ_ONLY (dw_open_read_only), and DW_INVALID if a value is out of range, if an engine that
- * was opened with DW_ASYNC is given another mode, or if dw_server_open opened the engine (use dw_server_set). */
+ * call succeeds and logs a warning that names it. A string is read only if its pointer differs from the one given to
+ * dw_open. You may therefore free the original strings, but the call cannot notice new text at an old address. Any
+ * thread. Errors: DW_READ_ONLY (dw_open_read_only), and DW_INVALID if a value is out of range, if an engine that was
+ * opened with DW_ASYNC is given another mode, or if dw_server_open opened the engine (use dw_server_set). */
 DW_API int dw_options_change(dw_engine *, const dw_options *, size_t size);
 
 /* All zero means: restore everything, as the primary of a new cluster. The struct grows at its end. The comments name
@@ -50,8 +51,9 @@ typedef struct {
 /* Restores the archive at `url` (file:///DIR or s3://BUCKET/PREFIX) into `dir`, which must be missing or empty. Then
  * open `dir` as usual. Pass the structs' sizes; the options and the result may be NULL. It blocks, and any thread may
  * call it. After an interruption, `dir` cannot be opened, and the same call resumes the restore.
- * Errors: DW_INVALID, DW_LOCKED, DW_NOT_FOUND (the archive does not reach that point), DW_CLOSED (`progress` ended it),
- * DW_BAD_KEY, DW_CORRUPT, DW_DIVERGED, DW_UNSUPPORTED, DW_IO, DW_TIMEOUT, DW_NO_SPACE, DW_NO_MEMORY. */
+ * Errors: DW_INVALID or DW_LOCKED (the directory is in use), DW_NOT_FOUND (the archive does not reach that point),
+ * DW_CLOSED (`progress` ended it), DW_BAD_KEY, DW_CORRUPT, DW_DIVERGED or DW_UNSUPPORTED (an object of the archive),
+ * DW_IO, DW_TIMEOUT, DW_NO_SPACE, DW_NO_MEMORY. */
 DW_API int dw_restore(const char *url, const char *dir, const dw_restore_options *, size_t options_size,
                       dw_restore_result *, size_t result_size);
 
@@ -72,7 +74,8 @@ typedef struct {
   uint64_t gap_ms;    /* when that epoch began, since the Unix epoch */
   uint64_t reserved[4];
 } dw_history;
-DW_API int dw_history_get(dw_engine *, dw_history *); /* any thread */
+/* Says whether the node's history may be incomplete; see docs/operations/backup/copying.md. Any thread. */
+DW_API int dw_history_get(dw_engine *, dw_history *);
 
 /* Declares that the data directory is an older copy of itself, for example after a disk snapshot was rolled back. The
  * engine cannot detect that. A primary records a gap. A follower is unverified until it has caught up. Any thread may

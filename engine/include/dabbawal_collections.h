@@ -2,7 +2,16 @@
  *
  * A key holds either a string, which is what dw_put stores, or a collection. These are the same collections that Redis
  * clients see in database 0. A collection is created with its first element, and is deleted with its last one or by
- * dw_delete. dw_put replaces it, and dw_get returns DW_WRONG_TYPE for it.
+ * dw_delete. The functions of dabbawal.h treat a collection as follows:
+ *
+ * - dw_put, dw_delete and their variants replace or delete it in constant time.
+ * - dw_get and its variants return DW_WRONG_TYPE. In a transaction, the key counts as read.
+ * - dw_get_many puts DW_WRONG_TYPE in `rcs`, and reads the other keys.
+ * - dw_get_deadline gives the expiry time if `value` is NULL.
+ * - dw_batch_if_present holds, and dw_batch_if_absent and dw_batch_if_value fail.
+ * - For dw_batch_if_unchanged, a change of any element is a change of the key.
+ * - dw_add, dw_batch_add and dw_reserve give DW_WRONG_TYPE.
+ * - If a collection has replaced a counter, its reservations end without a refund.
  *
  * Any thread may call these functions. Those that read may also return the errors of dw_get. */
 #ifndef DABBAWAL_COLLECTIONS_H
@@ -78,13 +87,15 @@ DW_API int dw_fields_find(dw_fields *, const void *name, size_t name_len, dw_byt
 /* ---- writing --------------------------------------------------------------------------------- */
 
 /* Each of these changes `n` elements in one atomic commit, keeps the key's expiry time, and blocks like dw_write.
+ * The change cannot be part of a batch or a transaction.
  *
  * The token, the count and the LSN may be NULL. The token works as with dw_batch_token, and a retry returns the
  * original count, or 0 once an erasure has removed it. The count is the number of elements that were new, or that were
  * removed. It is set after DW_OK and for a write in doubt. The LSN is 0 if there was nothing to write.
  *
  * The first element that is added upgrades the cluster to data format 3, which older releases cannot read.
- * Errors: those of dw_write, DW_WRONG_TYPE, and DW_UNSUPPORTED while a node does not support collections. */
+ * Errors: those of dw_write and dw_batch_token, DW_INVALID (an element or the whole change is too large),
+ * DW_WRONG_TYPE, and DW_UNSUPPORTED while a node does not support collections. */
 DW_API int dw_hash_put(dw_engine *, const dw_write_options *, const dw_token *, const void *key, size_t klen,
                        const dw_field *fields, size_t n, uint64_t *added, dw_lsn *);
 DW_API int dw_hash_delete(dw_engine *, const dw_write_options *, const dw_token *, const void *key, size_t klen,

@@ -35,8 +35,9 @@ typedef enum {
 } dw_key_change;
 
 /* Changes the keys on the primary, and blocks until the change has committed. Any thread. It is safe to repeat after an
- * error or a crash. Errors: DW_BAD_KEY, DW_INVALID, DW_UNSUPPORTED (a node runs an older release),
- * DW_NOT_ENOUGH_FOLLOWERS (a follower is disconnected), DW_TIMEOUT (a node has not confirmed), and dw_write's. */
+ * error or a crash. Errors: DW_BAD_KEY, DW_INVALID (also for a rotation before encryption is enabled), DW_UNSUPPORTED
+ * (a node runs an older release), DW_NOT_ENOUGH_FOLLOWERS (a follower is disconnected), DW_TIMEOUT (a node has not
+ * confirmed), and dw_write's. */
 DW_API int dw_keys_change(dw_engine *, dw_key_change);
 
 typedef struct {

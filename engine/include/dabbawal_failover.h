@@ -24,8 +24,9 @@ typedef struct {
   char app_address[DW_APP_ADDRESS_BYTES]; /* what its program gave as `app_address` */
 } dw_primary;
 
-/* Called when any field of dw_primary changes, which includes that this node becomes or stops being the primary. The
- * rules of dw_role_fn apply: it runs on its own thread, may be slow, and must not call the engine. */
+/* Called about 0.1 s after any field of dw_primary changes, which includes that this node becomes or stops being the
+ * primary. The rules of dw_role_fn apply: it runs on its own thread, may be slow, and must not call the engine. Do not
+ * use it as a lock: only a write that returns DW_OK proves that the node was the primary. */
 typedef void (*dw_primary_fn)(void *arg, const dw_primary *);
 
 /* Asked about 20 times a second, by the opening thread, while the node waits for its role. Return 0 to keep waiting. */
@@ -66,9 +67,9 @@ DW_API void dw_coordinator_init(dw_coordinator *, size_t size);
  * sizeof(dw_coordinator) as the sizes. It blocks until the node knows its role.
  *
  * The options must have `node_id` and `listen`, and `peers` as for daemons. A node with the role DW_PRIMARY may create
- * the cluster if none exists; a DW_FOLLOWER only joins. `primary` is ignored. Set `auto_rejoin`, so that a former
- * primary rejoins by itself. dw_close on the primary first hands over to a follower, which can take a few seconds and
- * does not count as a failover. Then it gives the lease back.
+ * the cluster if none exists; a DW_FOLLOWER only joins. `primary` is ignored. Set `client_address` only to the address
+ * of a Redis port. Set `auto_rejoin`, so that a former primary rejoins by itself. dw_close on the primary first hands
+ * over to a follower, which can take a few seconds and does not count as a failover. Then it gives the lease back.
  *
  * Additional errors: DW_TIMEOUT (wait_ms), DW_CLOSED (cancel), DW_UNSUPPORTED (libcurl or cJSON is missing). */
 DW_API int dw_open_coordinated(const char *dir, const dw_options *, size_t options_size, const dw_coordinator *,

@@ -83,7 +83,9 @@ typedef struct {
   uint64_t ms, seq;
 } dw_stream_id;
 
-/* Fields that a kind does not use are zero. Later releases may add fields at the end. */
+/* Every change of a commit has `lsn`, `time_ms`, `node_id` and `user_id`. Every change of a key has `database`, `key`,
+ * `type`, `operation` and `deadline_ms`. Fields that a kind does not use are zero. Later releases may add fields at the
+ * end. */
 typedef struct {
   dw_change_kind kind;
   uint32_t flags;
@@ -149,15 +151,15 @@ typedef struct {
   uint64_t reserved[4];
 } dw_feed_options;
 
-/* Works on a primary and on a follower. The caller releases the feed with dw_feed_close, before or after dw_close.
+/* Opens a feed on a primary or a follower. The caller releases the feed with dw_feed_close, before or after dw_close.
  * Errors: those of dw_get's consistency, DW_INVALID (also for a position of another cluster), DW_NOT_FOUND (no such
- * consumer), DW_READ_ONLY (the engine has no log). */
+ * consumer), DW_READ_ONLY (changes on a read-only engine), DW_STALE (a follower that has no data yet). */
 DW_API int dw_feed_open(dw_engine *, const dw_feed_options *, dw_feed **);
 DW_API void dw_feed_close(dw_feed *); /* accepts NULL */
 
-/* Returns the next change, which belongs to the feed and is valid until the next call. Waits up to wait_ms for a
- * commit; 0 does not wait. Reading the disk or the archive may take longer. Every error but DW_TIMEOUT is
- * final; open a new feed at the last position to try again.
+/* Returns the next change, which belongs to the feed and is valid until the next call or dw_close. Waits up to wait_ms
+ * for a commit; 0 does not wait. Reading the disk or the archive may take longer. Every error but DW_TIMEOUT is final;
+ * open a new feed at the last position to try again.
  *   DW_TIMEOUT    this node has applied nothing more
  *   DW_NOT_FOUND  the end of DW_FEED_SNAPSHOT_ONLY
  *   DW_DIVERGED   a crash, a failover or a restore dropped commits that the reader has seen; call dw_feed_dropped
@@ -207,11 +209,12 @@ typedef struct {
 } dw_consumer;
 
 /* These three write to the primary, block like dw_write, and have its errors. The first consumer upgrades the cluster
- * to data format 2. A position gives DW_DIVERGED if its commit was dropped, and DW_INVALID if it is of another cluster.
+ * to data format 2. A position gives DW_DIVERGED if its commit was dropped, DW_STALE if this primary does not have that
+ * commit, and DW_INVALID if it is of another cluster.
  *
- * dw_consumer_create: DW_CONFLICT if the name exists, DW_INVALID beyond DW_MAX_CONSUMERS.
- * dw_consumer_ack: a position that is not after the stored one writes nothing and gives DW_OK.
- * dw_consumer_ack, dw_consumer_remove: DW_NOT_FOUND. */
+ * - dw_consumer_create: DW_CONFLICT if the name exists, DW_INVALID beyond DW_MAX_CONSUMERS. It always syncs the disk.
+ * - dw_consumer_ack: a position that is not after the stored one writes nothing and gives DW_OK.
+ * - dw_consumer_ack, dw_consumer_remove: DW_NOT_FOUND. */
 DW_API int dw_consumer_create(dw_engine *, const dw_write_options *, const char *name, const dw_consumer_options *);
 DW_API int dw_consumer_ack(dw_engine *, const dw_write_options *, const char *name, const dw_position *);
 DW_API int dw_consumer_remove(dw_engine *, const dw_write_options *, const char *name);

@@ -1,7 +1,8 @@
 /* Links: a cluster pulls the changes of another cluster and merges them. The conventions of dabbawal.h apply.
  *
  * A link carries changes in one direction, so two clusters that both take writes need one link each. Links are
- * replicated settings. The node that is primary runs them, and connects to the Redis port of the remote primary. */
+ * replicated settings. The node that is primary runs them on threads of its own, and connects to the Redis port of the
+ * remote primary. */
 #ifndef DABBAWAL_LINKS_H
 #define DABBAWAL_LINKS_H
 
@@ -23,7 +24,8 @@ typedef struct {
   const char *remotes;      /* "host:port[,host:port...]": the Redis ports of the remote nodes that may be primary */
   const dw_bytes *prefixes; /* only keys that begin with one of them, in all databases; none means all keys */
   size_t prefix_count;
-  const char *user; /* logs in with the password of `credentials`; NULL means "default" */
+  /* The remote user, who needs the permission `link`. NULL means "default", or the user of the certificate. */
+  const char *user;
   /* The name of a directory in DIR/link-credentials/ on each node of this cluster. If it has the file `password`, the
    * link logs in with its first line. If it has ca.crt, the link uses TLS, with tls.crt and tls.key as its identity if
    * they exist. The files are read for each connection, and never logged. NULL means no password and no TLS. */
@@ -78,7 +80,11 @@ typedef struct {
  *
  * dw_link_add: DW_CONFLICT if the name exists, DW_INVALID for bad options, beyond DW_MAX_LINKS, or if an existing key
  * does not fit its merge rule (it checks for up to 2 seconds), DW_UNSUPPORTED until all nodes support multi-primary
- * replication. The others: DW_NOT_FOUND. Removing a link keeps the keys that it has merged. */
+ * replication. The others: DW_NOT_FOUND.
+ *
+ * A link merges nothing after it has been paused or removed. A paused link keeps its position. Removing a link keeps
+ * the keys that it has merged. To change a link, remove it and add it again; it then copies only the keys that differ.
+ */
 DW_API int dw_link_add(dw_engine *, const dw_write_options *, const char *name, const dw_link_options *);
 DW_API int dw_link_pause(dw_engine *, const dw_write_options *, const char *name);
 DW_API int dw_link_resume(dw_engine *, const dw_write_options *, const char *name);

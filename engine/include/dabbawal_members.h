@@ -1,8 +1,8 @@
 /* Adding, removing and configuring the members of a running cluster. The conventions of dabbawal.h apply.
  *
  * A cluster's members come from each node's `peers` option until the first change. That change stores the members and
- * `acks` in a replicated record, and upgrades the cluster to data format 3. From then on every node uses the record
- * and ignores its own `peers` and `acks` options. */
+ * `acks` in a replicated record, and upgrades the cluster to data format 3, which cannot be undone. From then on every
+ * node uses the record and ignores its own `peers` and `acks` options. See docs/operations/members.md. */
 #ifndef DABBAWAL_MEMBERS_H
 #define DABBAWAL_MEMBERS_H
 
@@ -108,30 +108,34 @@ typedef struct {
  *   DW_READ_ONLY             This node is not the primary.
  *   DW_INVALID               An argument is wrong, or the cluster could not work with the result.
  *   DW_NOT_FOUND             There is no such member.
- *   DW_LOCKED                Another change is in progress or pending.
+ *   DW_LOCKED                Another change is in progress or pending. The primary also makes changes, so try again.
  *   DW_NOT_ENOUGH_FOLLOWERS  The connected members cannot commit the change.
  *   DW_UNSUPPORTED           A node runs a release that does not support membership changes.
- *   DW_NO_SPACE, DW_NO_MEMORY
+ *   DW_NO_SPACE              The disk is full.
+ *   DW_NO_MEMORY             Memory ran out.
  * After DW_TIMEOUT, DW_FENCED, DW_IO and DW_CLOSED, dw_last_in_doubt tells whether the change may still be committed.
  * dw_member_list on the primary then shows the result. */
 
-/* Adds the node that listens at `address` ("host:port") as a learner. The primary gives it a vote by itself once it
- * has caught up. The node must be started as a follower of the primary, before or after this call. */
+/* Adds the node that listens at `address` ("host:port", up to 63 bytes) as a learner, and does not wait for it. The
+ * primary gives it a vote by itself once it has caught up. The node must be started as a follower of the primary,
+ * before or after this call. */
 DW_API int dw_member_add(dw_engine *, const char *address, const dw_member_options *);
 
-/* Removes a member, given by name, address or decimal node id. A primary cannot remove itself (DW_INVALID). To remove
- * the primary, call this on the follower that is to replace it: that node switches over first, and can also fail with
- * the errors of dw_promote. */
+/* Removes a member, given by name, address or decimal node id. The other nodes refuse it from then on. A primary cannot
+ * remove itself (DW_INVALID). To remove the primary, call this on the follower that is to replace it: that node
+ * switches over first, and can also fail with the errors of dw_promote. */
 DW_API int dw_member_remove(dw_engine *, const char *member, const dw_member_options *);
 
 /* Changes one setting of a member: "priority", "region", "address" or "max-lag" (a duration such as "5s"; "0"
  * removes the limit). "confirmed-region" sets the region and makes it count for residency rules; it needs a release
- * with that feature on all nodes. Both kinds of region give DW_RESIDENCY if a rule forbids the region. */
+ * with that feature on all nodes. Both kinds of region give DW_RESIDENCY if a rule forbids the region. A region has up
+ * to 31 ASCII characters, without spaces, commas, quotes or backslashes. The value overrides the node's own option. */
 DW_API int dw_member_set(dw_engine *, const char *member, const char *name, const char *value,
                          const dw_member_options *);
 
 /* Changes one setting of the cluster: "acks", "ack-regions", "region-timeout" (a duration such as "2s") or
- * "on-region-loss" ("wait" or "continue"). "continue" needs a coordinator, which only the daemons have. */
+ * "on-region-loss" ("wait" or "continue"). "continue" needs a coordinator. "acks" must be at least 1 and less than the
+ * number of voters, and "ack-regions" less than the number of the voters' regions. */
 DW_API int dw_cluster_set(dw_engine *, const char *name, const char *value, const dw_member_options *);
 
 #ifdef __cplusplus

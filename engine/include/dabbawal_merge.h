@@ -1,6 +1,7 @@
 /* Multi-primary: the cluster's name, the merge rules and the conflict log. The conventions of dabbawal.h apply. Links
  * are in dabbawal_links.h. Any thread may call these functions. Those that write block like dw_write, and also return
  * its errors. The first write enables the feature "multi-primary", and returns DW_UNSUPPORTED until all nodes have it.
+ * The others work on any node. docs/guides/multi-primary.md explains the rules.
  */
 #ifndef DABBAWAL_MERGE_H
 #define DABBAWAL_MERGE_H
@@ -30,7 +31,8 @@ enum { DW_MERGE_FORCE = 1 }; /* accepts the risk that the function describes */
 /* Takes another cluster out for good. Call it in one cluster; the links pass it on. The clusters then refuse links to
  * and from the forgotten one, and no longer wait for it. Once all have heard of it, this cluster inherits its `bounded`
  * shares. Sales that it has not sent to another cluster can then be made again, so DW_MERGE_FORCE is required if a
- * `bounded` rule exists. A second call changes nothing. Errors: DW_INVALID, and DW_NOT_FOUND for an unknown name. */
+ * `bounded` rule exists. A second call changes nothing. Errors: DW_INVALID if that flag is missing or the name is this
+ * cluster's, and DW_NOT_FOUND for an unknown name. */
 DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
 
 /* Sets the rule for the keys that begin with the prefix, in all databases. The longest prefix applies, and only to
@@ -38,8 +40,9 @@ DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
  * "script:CLUSTER"; "none" removes the prefix's rule, or returns DW_NOT_FOUND.
  * Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
  * links pass it on. DW_MERGE_FORCE moves a home without its consent; writes that only the old home has may then
- * conflict. Errors: DW_INVALID (also if linked keys exist whose records the new rule cannot use), DW_NOT_HOME,
- * DW_CONFLICT if this cluster would stop being the home of a counter with an open reservation (unless forced). */
+ * conflict. Errors: DW_INVALID (an unknown rule, too many rules, or linked keys that the new rule cannot merge),
+ * DW_NOT_HOME (another cluster is the home), DW_CONFLICT if this cluster would stop being the home of a counter with an
+ * open reservation (unless forced). */
 DW_API int dw_merge_set_rule(dw_engine *, const void *prefix, size_t prefix_len, const char *rule, unsigned flags);
 
 typedef struct {
@@ -63,7 +66,8 @@ typedef struct {
   uint64_t recovering;
   uint64_t reserved[7];
 } dw_merge_status;
-DW_API int dw_merge_get_status(dw_engine *, dw_merge_status *); /* on any node */
+/* Gets the cluster's name and the state of its merging, on any node. */
+DW_API int dw_merge_get_status(dw_engine *, dw_merge_status *);
 
 /* A value that lost to a concurrent write. */
 typedef struct {
@@ -80,7 +84,8 @@ typedef struct {
 typedef int (*dw_conflict_fn)(void *arg, const dw_conflict *);
 /* Calls `fn` for up to `limit` conflicts whose ids are at least `from_id`, oldest first, like dw_merge_rules. */
 DW_API int dw_conflicts_list(dw_engine *, uint64_t from_id, size_t limit, dw_conflict_fn fn, void *arg);
-DW_API int dw_conflict_get(dw_engine *, uint64_t id, dw_conflict_fn fn, void *arg); /* Errors: DW_NOT_FOUND */
+/* Calls `fn` for one conflict. Errors: DW_NOT_FOUND. */
+DW_API int dw_conflict_get(dw_engine *, uint64_t id, dw_conflict_fn fn, void *arg);
 /* Writes the losing value again, as an ordinary write without an expiry time if that has passed. The options and `lsn`
  * may be NULL. Errors: DW_NOT_FOUND, DW_NOT_HOME. */
 DW_API int dw_conflict_restore(dw_engine *, const dw_write_options *, uint64_t id, dw_lsn *lsn);

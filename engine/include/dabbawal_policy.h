@@ -28,7 +28,8 @@ typedef enum {
 
 typedef enum { DW_POLICY_PRIORITY_UNSET, DW_POLICY_BULK, DW_POLICY_NORMAL, DW_POLICY_CRITICAL } dw_policy_priority;
 
-/* Start from all zero. A prefix that leaves `mode`, `read` or `priority` at 0 inherits it from a shorter prefix. */
+/* Start from all zero. A prefix that leaves `mode`, `read` or `priority` at 0 inherits it from a shorter prefix.
+ * Once a policy has a priority, writes can return DW_OVERLOADED. */
 typedef struct {
   dw_policy_kind kind;
   uint32_t name_len;

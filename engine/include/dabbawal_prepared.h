@@ -48,23 +48,30 @@ DW_API int dw_prepared_make_id(dw_engine *, dw_token *id);
 
 /* Validates the transaction like dw_txn_commit, stores its writes without making them visible, and locks the keys and
  * ranges that it has read or written. It waits for the disk, and for enough followers that no failover can lose it.
- * The transaction ends as with dw_txn_commit. dw_added gives the values that its counters will have.
+ * The transaction ends as with dw_txn_commit. dw_added gives the values that its counters will have, and relative TTLs
+ * count from now. A prepared transaction never times out.
+ *
+ * A write to a locked key waits up to its timeout, and then returns DW_TIMEOUT with LSN 0 and a message that names the
+ * transaction. Later writes of the same thread wait behind it, so that they stay in order. Other threads do not wait.
  *
  *   DW_CONFLICT              the validation failed, the id was aborted, or a transaction with a later id holds a lock
  *   DW_TIMEOUT               with LSN 0, a lock was not released in time. With an LSN, it may be prepared: abort it
  *   DW_NOT_ENOUGH_FOLLOWERS  also if the cluster is in async mode or degraded, unless the flags accept the risk
- *   DW_NOT_HOME              it uses a linked key whose merge rule does not name this cluster as the home
+ *   DW_NOT_HOME              it uses a linked key whose merge rule does not name this cluster as the home,
+ *                            or a range with linked keys
  *   DW_STALE                 the id is older than DW_PREPARED_ID_MS, or more than an hour ahead of the decider's time,
  *                            or it predates a gap in the decider's history
- *   DW_OVERLOADED            too many transactions or locks are prepared
+ *   DW_OVERLOADED            DW_MAX_PREPARED transactions, 1,024 ranges or 256 MiB of locks are prepared already,
+ *                            or a Redis user has used up its share
  *   DW_INVALID               the id is in use, a limit is exceeded, or the batch has an idempotency token
  *   DW_UNSUPPORTED           not all nodes support two-phase commit yet */
 DW_API int dw_txn_prepare(dw_txn *, const dw_write_options *, const dw_token *id, const dw_prepare_options *, dw_lsn *);
 
-/* Both release the locks, are as durable as the prepare, and may be repeated. They return DW_CONFLICT if the
- * transaction has the opposite outcome, and DW_STALE if its id is so old that the outcome is no longer known. An abort
- * of an unknown id is remembered, so that its prepare fails. A commit of an unknown id is DW_NOT_FOUND. A decider with
- * a gap in its history (dw_history) refuses to commit or abort an earlier transaction with DW_DIVERGED, unless forced.
+/* Both release the locks, are as durable as the prepare, and may be repeated; a repeat returns LSN 0. They return
+ * DW_CONFLICT if the transaction has the opposite outcome, and DW_STALE if its id is so old that the outcome is no
+ * longer known. An abort of an unknown id is remembered, so that its prepare fails; if the id predates a gap, it
+ * returns DW_DIVERGED instead. A commit of an unknown id is DW_NOT_FOUND. A decider with a gap in its history
+ * (dw_history) refuses to commit or abort an earlier transaction with DW_DIVERGED, unless forced.
  */
 DW_API int dw_prepared_commit(dw_engine *, const dw_write_options *, const dw_token *id, unsigned flags, dw_lsn *);
 DW_API int dw_prepared_abort(dw_engine *, const dw_write_options *, const dw_token *id, unsigned flags, dw_lsn *);
@@ -89,13 +96,14 @@ DW_API int dw_prepared_decision(dw_engine *, const dw_write_options *, const dw_
 DW_API int dw_prepared_confirm(dw_engine *, const dw_write_options *, const dw_token *id, const char *decider,
                                uint32_t participant, unsigned flags, dw_txn_state *);
 /* Removes a committed transaction from the list, once the decider has the confirmation. Does nothing if it is not
- * listed. Returns DW_CONFLICT if it is still prepared, and on the decider unless it is forced. */
+ * listed. Returns DW_CONFLICT if it is still prepared, and on the decider unless it is forced, because a participant
+ * that has not committed yet would later abort. */
 DW_API int dw_prepared_forget(dw_engine *, const dw_write_options *, const dw_token *id, unsigned flags);
 
 typedef struct {
   dw_token id;
   dw_txn_state state;
-  unsigned flags;
+  unsigned flags;                    /* of all its steps */
   int restored;                      /* it predates a restore, or a gap on its decider: an operator must finish it */
   uint64_t prepared_ms, finished_ms; /* cluster time since the Unix epoch; 0 if it has not happened */
   uint64_t age_ms;                   /* since the later of the two */
@@ -114,7 +122,8 @@ typedef struct {
  * ids. Copies at most `cap`, and sets *count to the number of all. `out` may be NULL if `cap` is 0. These three work on
  * any node, and have the errors of dw_get. */
 DW_API int dw_prepared_list(dw_engine *, const dw_read_options *, dw_prepared *out, size_t cap, size_t *count);
-/* Also finds an outcome that is still remembered; it has only its id, state, flags and finish time. */
+/* Also finds an outcome that is still remembered; it has only its id, state, flags and finish time.
+ * Errors: DW_NOT_FOUND. */
 DW_API int dw_prepared_get(dw_engine *, const dw_read_options *, const dw_token *id, dw_prepared *out);
 
 typedef struct {

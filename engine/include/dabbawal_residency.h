@@ -1,5 +1,6 @@
 /* Residency: replicated rules that keep data in permitted regions. The conventions of dabbawal.h apply.
- * docs/operations/security/residency.md explains what a node checks, and what it cannot prevent. */
+ * docs/operations/security/residency.md explains what a node checks, and what it cannot prevent.
+ * Under rules, dw_backup and dw_promote can also return DW_RESIDENCY. */
 #ifndef DABBAWAL_RESIDENCY_H
 #define DABBAWAL_RESIDENCY_H
 

@@ -35,7 +35,8 @@ typedef struct {
  * SIGTERM stops a daemon: a primary with a coordinator first hands over to a follower, and then the ports close.
  *
  * Errors: those of dw_open_coordinated; DW_INVALID (a flag is wrong, or protected mode forbids the start), DW_IO (a
- * port is in use), DW_UNSUPPORTED (the program's other calls go to a separate libdabbawal). */
+ * port is in use), DW_UNSUPPORTED (the program's other calls go to a separate libdabbawal; the message goes to stderr).
+ */
 DW_API int dw_server_open(const char *const *flags, const dw_server_options *, size_t size, dw_engine **);
 
 /* The next four functions need an engine from dw_server_open, and return DW_INVALID for any other. Any thread. */
@@ -45,8 +46,8 @@ DW_API int dw_server_open(const char *const *flags, const dw_server_options *, s
 DW_API int dw_server_ports(dw_engine *, uint16_t *resp, uint16_t *http);
 
 /* Changes a setting until the node stops, as CONFIG SET does: dw_server_set(db, "ack-timeout", "2s"). A NULL value goes
- * back to the configured one. The change is logged and audited. DW_INVALID: the name or the value is wrong, or the
- * setting needs a restart. */
+ * back to the configured one. The change is logged, and audited with `via` set to `program`. DW_INVALID: the name or
+ * the value is wrong, or the setting needs a restart. */
 DW_API int dw_server_set(dw_engine *, const char *name, const char *value);
 
 /* Gets the value that a setting has now; see dw_metrics for `value`. DW_NOT_FOUND: it has none. DW_INVALID: the name.

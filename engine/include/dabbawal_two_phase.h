@@ -62,15 +62,17 @@ typedef struct {
   uint64_t reserved[4];
 } dw_across_result;
 
-/* Commits all parts or none. The first participant stores the decision. The options and the result may be NULL. It
- * blocks. DW_OK means that a strong read on every participant sees the writes. After an error, the result's state is:
+/* Commits up to DW_MAX_PARTICIPANTS parts, all or none. The first participant stores the decision. The options and the
+ * result may be NULL. It blocks. DW_OK means that a strong read on every participant sees the writes. After an error,
+ * the result's state is:
  *
  *   DW_TXN_ABORTED    nothing was done. The code is that of the refusal; after DW_CONFLICT, read again and retry
  *   DW_TXN_COMMITTED  DW_TIMEOUT: a participant could not be reached, and commits later. DW_DIVERGED: a participant
  *                     has lost the transaction, or an operator has aborted it there
  *   DW_TXN_UNKNOWN    DW_TIMEOUT or DW_DIVERGED: the first participant has not told its decision. Ask it for that
  *
- * So only DW_TIMEOUT and DW_DIVERGED can mean that the transaction takes effect. */
+ * So only DW_TIMEOUT and DW_DIVERGED can mean that the transaction takes effect.
+ * Errors: those of dw_txn_prepare and dw_remote_open. */
 DW_API int dw_commit_across(const dw_participant *, size_t count, const dw_across_options *, dw_across_result *);
 
 /* Finishes the transactions between these engines that had no `remotes`, which a crash has interrupted. Call it after
