@@ -101,10 +101,10 @@ def over_tls(p):
 
 
 def alert_rules(p):
-    """Prometheus takes the manual's rules, and a node that archives has their metrics."""
-    (rules,) = re.findall("```yaml\n(.*?)```", pathlib.Path(f"{SOURCE}/docs/operations/backup/archive.md").read_text(), re.S)
-    pathlib.Path(f"{p.dir}/rules.yml").write_text(rules)
-    subprocess.run(["promtool", "check", "rules", f"{p.dir}/rules.yml"], check=True)
+    """Prometheus accepts the shipped rules, and a node that archives has the metrics of those about the archive."""
+    path = pathlib.Path(f"{SOURCE}/docs/monitoring/rules.yml")
+    subprocess.run(["promtool", "check", "rules", path], check=True)
+    rules = "\n".join(re.findall(r"expr: .*archive.*", path.read_text()))
     metrics = Node(p, "archiving").start("--archive", f"file://{p.dir}/archive").get("/metrics")
     names = re.findall(r"dabbawal_\w+", rules)
     assert names

@@ -4,6 +4,8 @@ usage: s3_archive_test.py SOURCE_DIR BUILD_DIR
 """
 
 import os
+import pathlib
+import re
 import subprocess
 import sys
 
@@ -43,6 +45,19 @@ def write(node, keys):
     return node.status()["commit_lsn"]
 
 
+def run_documented_commands(processes):
+    """The page's example must archive with only the credentials that it exports."""
+    (block,) = re.findall(r"```sh\n(.*?)```", pathlib.Path(f"{SOURCE}/docs/operations/backup/s3.md").read_text(), re.S)
+    node = Node(processes, "documented")
+    for example, real in {"KEY_ID=...": "KEY_ID=test:tester", "ACCESS_KEY=...": "ACCESS_KEY=testing", "7400": node.peer,
+                          "https://s3.bank.example:9000": os.environ["AWS_ENDPOINT_URL"], "s3://pay/archive": "s3://archive/documented",
+                          "dabbawal-primary --data n1": f"exec dabbawal-primary --data {node.dir} --resp {node.resp}"}.items():
+        assert example in block, example
+        block = block.replace(example, real)
+    node.process = processes.run(node.name, "bash", "-ec", block, env={"AWS_SHARED_CREDENTIALS_FILE": "/dev/null"})
+    node.await_ready().await_archived(node.set("k", "v"))
+
+
 def main(processes):
     start_store(processes)
     archive = ("--archive", URL, "--archive-interval", "300ms", "--segment-bytes", "64KiB", "--memtable", "64KiB", "--retain", "1ms")
@@ -79,6 +94,7 @@ def main(processes):
     dabbawal("certs", "init", "--dir", f"{processes.dir}/strange")
     refused = dabbawal("archive", "verify", URL, code=1, env={"AWS_CA_BUNDLE": f"{processes.dir}/strange/ca.crt"})
     assert "certificate" in refused and "tried" not in refused, refused
+    run_documented_commands(processes)
 
 
 play(main)
