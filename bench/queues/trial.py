@@ -9,7 +9,7 @@ delayed and one fails at its first attempt. Producers and workers log to files, 
   popped  it is in the log of a surviving node, but a client has removed it without finishing it
   lost    no surviving node has ever had it
 
-The exit code is 1 if a job is lost or, without kills, if one has not run. docs/guides/job-queues.md has the results.
+The exit code is 1 if a job is lost or, without kills, if one has not run. README.md has the results.
 """
 
 import argparse
