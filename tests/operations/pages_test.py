@@ -23,8 +23,8 @@ from scenes import SOURCE, skip
 
 DATA = "/var/lib/dabbawal/shop"
 CONF = "/etc/dabbawal/shop.conf"
-TESTED_ELSEWHERE = {"overload": "tests/unit/engine/admission/engine_admission_test.c",
-                    "role-change-hook": "tests/integration/failover/role_hook_test.py", "two-sites": "tests/operations/two_sites_test.py"}
+TESTED_ELSEWHERE = {"role-change-hook", "troubleshooting", "two-sites"}
+IN_DEPLOY = {"memory", "upgrading"}  # pages in docs/operations/deploy/
 
 
 def back_to_db1(site):
@@ -88,7 +88,20 @@ def restart(site, page):
     page.run("A node is down")
 
 
-def upgrade(site, page):
+def memory(site, page):
+    page.run_rest()
+    site.do(f"ssh db3 'sed -i /^memory/d {CONF} && systemctl restart dabbawal@shop'")
+
+
+def overload(site, page):
+    page.run_rest()
+    site.do("dabbawal config db3:6400 overload-target\n#> overload-target 100ms ...")
+    site.do("dabbawal policy list db1:6400\n#> ...app...200...")
+    site.do("dabbawal policy remove db1:6400 --for-user app")
+    site.do("for host in db1 db2 db3; do dabbawal config $host:6400 --reset overload-target; done")
+
+
+def upgrading(site, page):
     site.do("touch dabbawal_2.0_amd64.deb")
     page.run_rest()
     back_to_db1(site)
@@ -290,8 +303,8 @@ def backup(site, page):
     page.run("Restore the whole cluster")
 
 
-SCENES = (one_machine, planning, bulk_input, logs, settings, switch_over, drills, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead,
-          members, certificates, damage, full_disk, automatic_failover, backup)
+SCENES = (one_machine, planning, bulk_input, logs, memory, settings, switch_over, drills, restart, upgrading, follower_behind,
+          writes_in_doubt, primary_is_dead, members, overload, certificates, damage, full_disk, automatic_failover, backup)
 
 
 @contextlib.contextmanager
@@ -317,7 +330,7 @@ def small_disk(path):
 def main():
     scenes = {scene.__name__.replace("_", "-"): scene for scene in SCENES}
     pages = {name.removesuffix(".md") for name in os.listdir(f"{SOURCE}/docs/operations") if name.endswith(".md")} - {"README"}
-    covered = {"three-nodes", *scenes, *TESTED_ELSEWHERE}
+    covered = {"three-nodes", *scenes, *TESTED_ELSEWHERE} - IN_DEPLOY
     assert pages == covered, f"a page without a scene, or the other way round: {pages ^ covered}"
     with open(f"{SOURCE}/docs/operations/README.md") as index:
         missing = pages - set(re.findall(r"\(([a-z-]+)\.md", index.read()))
@@ -329,7 +342,8 @@ def main():
             page.run_rest()
         for name in [word for word in sys.argv[3:] if word != "--show"] or scenes:
             site.await_followers("db1", 2)
-            with site.page(f"operations/{name}.md") as page:
+            folder = "operations/deploy" if name in IN_DEPLOY else "operations"
+            with site.page(f"{folder}/{name}.md") as page:
                 scenes[name](site, page)
             print(f"{name}.md: as it says", flush=True)
 

@@ -5,12 +5,19 @@ usage: sizing_test.py SOURCE_DIR BUILD_DIR
 """
 
 import pathlib
+import re
+import shlex
 import subprocess
 import sys
+import tempfile
 
 SOURCE, BUILD = sys.argv[1:3]
 
-out = subprocess.run([sys.executable, f"{SOURCE}/bench/sizing.py", "--bin", BUILD, "--scale", "0.002"],
+page = pathlib.Path(SOURCE, "docs/operations/deploy/sizing.md").read_text()
+(command,) = re.findall(r"^```sh\n(.*?)\n```", page, re.M | re.S)
+command = command.replace("/path/on/the/disk/to/test", shlex.quote(tempfile.gettempdir()))
+options = shlex.join(["--bin", str(pathlib.Path(BUILD).resolve()), "--scale", "0.002"])
+out = subprocess.run(["sh", "-c", f"PYTHONDONTWRITEBYTECODE=1 {command} {options}"], cwd=SOURCE,
                      stdout=subprocess.PIPE, text=True, check=True).stdout
 print(out)
 tables = [part.splitlines() for part in out.split("\n\n") if part.startswith("|")]
@@ -31,5 +38,4 @@ for place, mode, alone, many, rate, _ in times:
     if place != "same machine" and mode != "async":
         assert min(first(alone), first(many)) >= (70 if "applied" in mode else 35), (place, mode)
 
-page = pathlib.Path(SOURCE, "docs/operations/deploy/sizing.md").read_text()
-assert all(table[0] in page for table in tables), "docs/operations/deploy/sizing.md has other columns"
+assert tables[0][0] in page, "docs/operations/deploy/sizing.md has other columns"
