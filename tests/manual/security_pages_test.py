@@ -9,7 +9,8 @@ import pathlib
 import re
 import sys
 
-sys.path[:0] = f"{sys.argv[1]}/tests/support", f"{sys.argv[1]}/tests/operations"
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/operations")
 from hosts import Site
 from processes import await_
 from scenes import SOURCE, chosen, says
