@@ -7,7 +7,8 @@ usage: failover_pages_test.py SOURCE_DIR BUILD_DIR [--show]
 import signal
 import sys
 
-sys.path[:0] = f"{sys.argv[1]}/tests/support", f"{sys.argv[1]}/tests/operations"
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/operations")
 from hosts import Site
 from nodes import Etcd
 from processes import HOST
