@@ -83,16 +83,54 @@ static const struct {
   uint32_t flag;
   const char *name;
 } known_features[] = {
+    /* @enabled-by membership: The first `dabbawal member add`, `member remove`, `member set` or `cluster set`.
+     * @block membership: The block holds one commit, which writes a [membership
+     *   record](engine/membership/README.md). */
     {BLOCK_FEATURE_MEMBERSHIP, "membership"},
+    /* @enabled-by collections: The first write of a [hash, list, set, sorted set or
+     *   stream](docs/guides/data-types.md).
+     * @block collections: The block holds one of the first commits that write a
+     *   [collection](engine/collections/README.md). Once the feature is enabled, such commits no longer set the
+     *   flag. */
     {BLOCK_FEATURE_COLLECTIONS, "collections"},
+    /* @enabled-by multi-primary: The first setting of [multi-primary replication](docs/guides/multi-primary.md),
+     *   such as `dabbawal merge name` or `link add`.
+     * @block multi-primary: The block writes the cluster's multi-primary settings. */
     {BLOCK_FEATURE_MULTI_PRIMARY, "multi-primary"},
+    /* @enabled-by policies: The first [`dabbawal policy set`](docs/guides/policies.md).
+     * @block policies: The block holds a commit that changes the [policies](docs/guides/policies.md). */
     {BLOCK_FEATURE_POLICIES, "policies"},
+    /* @enabled-by encryption: Enabling [encryption at rest](docs/operations/security/encryption.md).
+     * @block encryption: The block is encrypted, or it holds a [key
+     *   record](engine/encryption/README.md#key-records). */
     {BLOCK_FEATURE_ENCRYPTION, "encryption"},
+    /* @enabled-by residency: The first [residency rule](docs/operations/security/residency.md), archive declaration
+     *   or confirmed region.
+     * @block residency: The block changes the [residency rules](docs/operations/security/residency.md), or its
+     *   membership record has a confirmed region. */
     {BLOCK_FEATURE_RESIDENCY, "residency"},
+    /* @enabled-by erasure: The first [erasure](docs/operations/security/erasure.md).
+     * @block erasure: The block records the cluster's first [erasure](engine/erasure/README.md). */
     {BLOCK_FEATURE_ERASURE, "erasure"},
+    /* @enabled-by two-phase-commit: The first step of a [two-phase commit](docs/guides/two-phase-commit.md).
+     * @block two-phase-commit: The block has the cluster's first record of a [prepared
+     *   transaction](engine/prepared/README.md). */
     {BLOCK_FEATURE_TWO_PHASE_COMMIT, "two-phase-commit"},
+    /* @enabled-by staged-results: The first `COPY` or `STORE` command with a [large
+     *   result](docs/guides/long-commands.md#large-results). Until all nodes support it, such a command uses one
+     *   commit of up to 128 MiB.
+     * @block staged-results: The block has the cluster's first [elements that precede their
+     *   key](engine/collections/README.md#long-writes). */
     {BLOCK_FEATURE_STAGED_RESULTS, "staged-results"},
+    /* @enabled-by split-strings: The first `APPEND` to a [long string](docs/guides/long-commands.md#long-strings),
+     *   or change of its expiry time. Until all nodes support it, these commands log the whole value.
+     * @block split-strings: The block has the cluster's first [string in
+     *   pieces](engine/collections/README.md#split-strings). */
     {BLOCK_FEATURE_SPLIT_STRINGS, "split-strings"},
+    /* @enabled-by rebuilt-collections: The first [large removal](docs/guides/long-commands.md#large-removals). Until
+     *   all nodes support it, such a command uses one commit of up to 128 MiB.
+     * @block rebuilt-collections: The block has the cluster's first [rebuilt
+     *   collection](engine/collections/README.md#long-writes). */
     {BLOCK_FEATURE_REBUILT_COLLECTIONS, "rebuilt-collections"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)

@@ -380,6 +380,17 @@ groups:
           action: Make the archive available again, and create a base backup with dabbawal backup --max-replay 0.
           runbook: docs/operations/backup.md#if-the-archive-is-unavailable
 
+      # A base backup can end the problem archive-gap before its alert fires, but the gap remains.
+      # The comparison with an hour's maximum keeps a restarted node from reporting an old gap as new.
+      - alert: DabbawalArchiveNewGap
+        expr: max by (cluster) (dabbawal_archive_gaps) > max by (cluster) (max_over_time(dabbawal_archive_gaps[1h] offset 10m))
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the archive has a new gap, so some points in time cannot be restored."
+          action: Run dabbawal backups to see what is missing. If the archive was unavailable, consider raising retain-bytes.
+          runbook: docs/operations/backup.md#if-the-archive-is-unavailable
+
       - alert: DabbawalArchiveLoss
         expr: max by (cluster) (dabbawal_problem{problem="archive-loss"}) == 1
         for: 1m

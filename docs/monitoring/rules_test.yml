@@ -630,6 +630,20 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveGap", alertstate="firing", severity="critical", cluster="shop"}'}
 
+  - name: a restarted node finds an old archive gap again, and later a new one
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_archive_gaps{cluster="shop", instance="db1"}', values: 1x10 0x2 1x15 2x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x35}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x35}
+    alert_rule_test:
+      - {alertname: DabbawalArchiveNewGap, eval_time: 23m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 32m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveNewGap", alertstate="firing", severity="warning", cluster="shop"}'}
+
   - name: objects are deleted from the archive
     interval: 1m
     input_series:

@@ -116,6 +116,12 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
   }
 }
 
+/* @finding nobody-answers (critical): No node responds.
+ * @finding no-primary (critical): The cluster has no primary. If enough nodes respond and no automatic failover is
+ *   about to happen, the doctor suggests `dabbawal promote` for the voter with the longest log, preferring those
+ *   whose priority is not 0. It never suggests `--force`, which skips the promotion's safety checks and can lose
+ *   acknowledged writes.
+ * @finding two-primaries (critical): More than one node acts as the primary. */
 static void look_for_primary(struct diagnosis *d) {
   char list[SENTENCES_BYTES] = "";
   struct finding *f;
@@ -147,6 +153,8 @@ static void look_for_primary(struct diagnosis *d) {
 
 /* ---- nodes that do not respond ---- */
 
+/* @finding not-logged-in (warning): A node requires a password, but the doctor did not send it because the node was
+ *   not listed on the command line. */
 static void ask_for_names(struct diagnosis *d) {
   const char *words[DOCTOR_NODES_MAX + 2] = {"doctor"};
   char list[SENTENCES_BYTES] = "";
@@ -165,6 +173,9 @@ static void ask_for_names(struct diagnosis *d) {
   commands_add(&f->commands, d->findings->options, words);
 }
 
+/* @finding node-silent (warning): A node does not respond. The issue is critical if that node is the primary.
+ * @finding not-asked (note): The doctor could not query a node because its client address is unknown. The issue is a
+ *   warning if that node is the primary. */
 static void look_at_silent(struct diagnosis *d, const struct doctor_node *n) {
   const struct doctor_node *hears = d->leaders ? NULL : doctor_find_connected_follower(d);
   const bool primary = hears && field_is(hears->status, "primary_node", n->id);
@@ -202,6 +213,8 @@ static void look_at_addresses(struct diagnosis *d) {
 
 /* ---- the whole cluster ---- */
 
+/* @finding follower-relayed (warning): A voter replicates from another follower, so its acknowledgements do not
+ *   count toward any write. */
 static void look_at_relayed(struct diagnosis *d, const struct doctor_node *n) {
   const struct doctor_node *relay = doctor_relay_of(d, n);
   if (!relay || !d->leader || field_is(d->leader->status, "mode", "async") ||

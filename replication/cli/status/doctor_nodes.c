@@ -90,6 +90,9 @@ static bool same_process(const cJSON *a, const cJSON *b) {
          field_number(a, "listen_port") == field_number(b, "listen_port");
 }
 
+/* @finding same-id (critical): Two nodes have the same node id.
+ * @finding other-cluster (warning): A node belongs to a different cluster than the first node on the command line.
+ *   The doctor ignores that node. */
 static void add_answering(struct diagnosis *d, const struct asked *a, const char **cluster) {
   const char *id = field_id(a->status, "node_id"), *its = field_text(a->status, "cluster_id");
   const struct doctor_node *before = doctor_node_by_id(d, id);

@@ -10,6 +10,17 @@
 #define JSON_VERSION 1
 #define TOPIC_INDENT 12u
 
+/* @doctor topics.in_doubt (string): The log sequence numbers (LSNs) of writes that the primary has logged and
+ *   reported as in doubt. If there is no primary, the doctor reports the LSNs that a follower has but does not know
+ *   to be committed.
+ * @doctor topics.fills_up (string): What will fill up first: a disk according to its
+ *   [forecast](docs/monitoring/forecasts.md#disk-space-forecast), or the `retain-bytes` limit on log that is waiting
+ *   for an unreachable archive. If there is no forecast, the doctor reports the disk that has the least space.
+ * @doctor topics.clocks (string): The difference between the nodes' system clocks, allowing for their response
+ *   times.
+ * @doctor topics.versions (string): The release that each node runs and the data format that it can read.
+ * @doctor topics.settings (string): Every setting that differs between nodes, except for node-specific settings such
+ *   as addresses and paths. */
 static const struct {
   const char *title, *field;
 } topics[TOPICS] = {[TOPIC_IN_DOUBT] = {"In doubt", "in_doubt"},
@@ -110,11 +121,30 @@ static bool add_whole(cJSON *o, const char *name, double number) {
   return cJSON_AddRawToObject(o, name, text) != NULL;
 }
 
+/* @doctor nodes[].ACTION.answer (string): `safe`, `not-safe` or `unknown`.
+ * @doctor nodes[].ACTION.why (string): The explanation of the result.
+ * @doctor nodes[].ACTION.commands (array): The suggested next steps.
+ * @doctor nodes[].ACTION.commands[] (string): One shell command.
+ * @doctor question.answer (string): `safe`, `not-safe` or `unknown`.
+ * @doctor question.why (string): The explanation of the result.
+ * @doctor question.commands (array): The suggested next steps.
+ * @doctor question.commands[] (string): One shell command. */
 static bool add_stop(cJSON *o, const struct stop_answer *a) {
   return json_text(o, "answer", safeties[a->safety].field) && json_text(o, "why", a->why) &&
          commands_json(o, &a->commands);
 }
 
+/* @doctor nodes (array): All known nodes. Nodes that responded come first.
+ * @doctor nodes[].node_id (string): The node id. It is `""` if the address did not respond and no other node knows
+ *   the address.
+ * @doctor nodes[].name (string): The name of the node, or `""` if `node_id` is `""`.
+ * @doctor nodes[].address (string): The address at which the doctor queried the node.
+ * @doctor nodes[].answers (boolean): True if the node responded.
+ * @doctor nodes[].error (string): The reason why the query failed.
+ * @doctor nodes[].role (string): `primary`, `follower`, `fenced` or `unknown`.
+ * @doctor nodes[].version (string): The release that the node runs.
+ * @doctor nodes[].ACTION (object): The result of a safety check. `ACTION` stands for the two fields `restart` and
+ *   `remove`. */
 static bool add_nodes(cJSON *all, const struct diagnosis *d) {
   cJSON *list = cJSON_AddArrayToObject(all, "nodes");
   if (!list) return false;
@@ -131,6 +161,10 @@ static bool add_nodes(cJSON *all, const struct diagnosis *d) {
   return true;
 }
 
+/* @doctor in_doubt (array): The writes that are in doubt.
+ * @doctor in_doubt[].node_id (string): The node whose log contains the writes.
+ * @doctor in_doubt[].first_lsn (number): The first LSN of the range.
+ * @doctor in_doubt[].last_lsn (number): The last LSN of the range. */
 static bool add_doubts(cJSON *all, const struct diagnosis *d) {
   cJSON *list = cJSON_AddArrayToObject(all, "in_doubt");
   for (size_t i = 0; list && i < d->doubts; i++) {
@@ -142,6 +176,11 @@ static bool add_doubts(cJSON *all, const struct diagnosis *d) {
   return list != NULL;
 }
 
+/* @doctor fills_first (object or null): The resource that is forecast to fill up first. It is null if there is no
+ *   forecast.
+ * @doctor fills_first.node_id (string): The affected node.
+ * @doctor fills_first.what (string): `disk` or `archive-backlog`.
+ * @doctor fills_first.in_ms (number): The estimated time until the resource is full. */
 static bool add_filling(cJSON *all, const struct diagnosis *d) {
   if (!d->fills_first.node) return json_null(all, "fills_first");
   cJSON *o = cJSON_AddObjectToObject(all, "fills_first");
@@ -149,6 +188,8 @@ static bool add_filling(cJSON *all, const struct diagnosis *d) {
          add_whole(o, "in_ms", d->fills_first.in_ms);
 }
 
+/* @doctor topics (object): The results of the [cluster-wide checks](docs/reference/findings.md#cluster-wide-checks)
+ *   as human-readable text. */
 static bool add_topics(cJSON *all, const struct diagnosis *d) {
   cJSON *o = cJSON_AddObjectToObject(all, "topics");
   for (size_t i = 0; o && i < TOPICS; i++)
@@ -156,6 +197,11 @@ static bool add_topics(cJSON *all, const struct diagnosis *d) {
   return o != NULL;
 }
 
+/* @doctor question (object or null): The check that `--restart` or `--remove` requested. It is null if neither
+ *   option was given.
+ * @doctor question.action (string): `restart` or `remove`.
+ * @doctor question.node (string): The id of the checked node. If the node is unknown, this is the text from the
+ *   command line. */
 static bool add_question(cJSON *all, const struct stop_question *q) {
   if (!q) return json_null(all, "question");
   cJSON *o = cJSON_AddObjectToObject(all, "question");
@@ -163,6 +209,7 @@ static bool add_question(cJSON *all, const struct stop_question *q) {
          add_stop(o, &q->answer);
 }
 
+/* @doctor version (number): The version of the JSON format, currently 1. */
 char *doctor_json(const struct diagnosis *d, const struct stop_question *q) {
   cJSON *o = cJSON_CreateObject();
   const bool whole = o && add_whole(o, "version", JSON_VERSION) && findings_json(o, d->findings, &d->verdict) &&

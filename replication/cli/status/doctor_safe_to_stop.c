@@ -59,7 +59,12 @@ static bool is_unhealthy(const struct doctor_node *n) {
 }
 
 /* Would this follower acknowledge the next write in time? The follower itself must respond, because the primary
- * shows a hung follower as streaming until the peer timeout. */
+ * shows a hung follower as streaming until the peer timeout.
+ *
+ * @note keeps_up: A follower keeps up if its acknowledgements count, it streams from the primary, it responds to the
+ *   doctor and reports no problem with its disk or log, and it has every commit or lags by less than both one second
+ *   and half of `--ack-timeout`. Learners do not count, nor do delayed followers with `--ack applied`. Voters in a
+ *   region that is out of sync count neither for writes nor for promotions. */
 static enum safety keeps_up(const struct question *q, const cJSON *entry) {
   const struct doctor_node *n = doctor_node_by_id(q->d, field_id(entry, "node_id"));
   const double timeout_ms = field_number(field_object(q->primary, "quorum"), "ack_timeout_ms");
@@ -129,7 +134,10 @@ static double acks_asked(const cJSON *primary) {
   return own < 0 || own > recent ? own : recent;
 }
 
-/* While a region is out of sync, the cluster's `acks` is lowered to the followers that remain. */
+/* While a region is out of sync, the cluster's `acks` is lowered to the followers that remain.
+ *
+ * @note acks_needed: In `sync` and `semi-sync` mode, `--acks` other followers must keep up. If a synchronous write
+ *   has asked for more in the last one to two minutes, the doctor uses that number. */
 static double acks_needed(const cJSON *primary) {
   const double asked = acks_asked(primary), remaining = (double)voter_set_of(primary, "").voters - 1;
   const bool lowered = field_uses_regions(primary) && asked <= field_number(primary, "acks") && remaining < asked;
@@ -168,6 +176,8 @@ static const char *after_region_loss(const cJSON *primary) {
              : "writes would fail";
 }
 
+/* @stop (restart: not safe, remove: not safe): Too few regions would have a voter that keeps up, so writes would
+ *   fail or continue with reduced protection. */
 static void weigh_too_few_regions(const struct question *q, const struct others *o) {
   const unsigned need = regions_needed(q->primary) - 1;
   weigh(
@@ -177,6 +187,9 @@ static void weigh_too_few_regions(const struct question *q, const struct others 
       need, need == 1 ? "" : "s", o->possible.regions - 1.0, after_region_loss(q->primary));
 }
 
+/* @stop (restart: not safe, remove: not safe): Too few other followers keep up, or writes are already in doubt, or a
+ *   `semi-sync` primary has fallen back to `async`.
+ * @stop (restart: not safe, remove: not safe): The protection is `unknown`, so writes can need every voter. */
 static void weigh_writes(const struct question *q, const struct others *o) {
   const double need = acks_needed(q->primary);
   const bool just_came = doctor_follows(q->x) && !doctor_relay_of(q->d, q->x); /* or its relay does not respond */
@@ -217,6 +230,7 @@ static void weigh_writes(const struct question *q, const struct others *o) {
   }
 }
 
+/* @stop (restart: safe with a note, remove: not safe): Another follower replicates from the node. */
 static void weigh_its_followers(const struct question *q) {
   char list[SENTENCES_BYTES] = "";
   EACH_NODE(n, q->d) {
@@ -230,7 +244,9 @@ static void weigh_its_followers(const struct question *q) {
           doctor_noun(list), list);
 }
 
-/* Another node takes over archiving if it can reach the same archive and still has the unarchived log. */
+/* Another node takes over archiving if it can reach the same archive and still has the unarchived log.
+ *
+ * @stop (restart: safe with a note, remove: not safe): No other node can take over archiving. */
 static void weigh_archive(const struct question *q) {
   const cJSON *archive = field_object(q->x->status, "archive");
   const double next_lsn = field_number(archive, "archived_lsn") + 1;
@@ -262,6 +278,9 @@ static bool certificate_expired(const cJSON *status) {
   return field_signed(field_object(status, "tls"), "days_left", &days) && days < 0;
 }
 
+/* @stop (restart: not safe, remove: no effect): The certificate of the node or of the primary has expired.
+ * @stop (restart: unknown, remove: no effect): The node's log is damaged, its last configuration reload failed, or
+ *   it cannot reach etcd. */
 static void weigh_coming_back(const struct question *q) {
   const cJSON *one, *settings = field_list(q->x->config, "settings");
   char list[SENTENCES_BYTES] = "";
@@ -323,6 +342,9 @@ static double shared_lsn(const cJSON *status, const cJSON *primary) {
   return shared;
 }
 
+/* @stop (restart: no effect, remove: not safe): The node has unreplicated writes saved in `diverged/`, has commits
+ *   that the primary lacks, or is a [delayed follower with a stop
+ *   point](docs/operations/backup/delayed-follower.md). */
 static void weigh_only_copy(const struct question *q) {
   const cJSON *s = q->x->status;
   const double written = field_number(s, "written_lsn"), shared = shared_lsn(s, q->primary);
@@ -349,7 +371,10 @@ static void weigh_only_copy(const struct question *q) {
           "The node is not replicating, and its log may have commits that the primary does not have");
 }
 
-/* A removal is permanent, but a mode that was set at run time lasts only until the primary restarts. */
+/* A removal is permanent, but a mode that was set at run time lasts only until the primary restarts.
+ *
+ * @stop (restart: no effect, remove: not safe): The primary is in `async` mode only until its next restart, and too
+ *   few followers would remain for its configured mode. */
 static void weigh_mode_to_come(const struct question *q, const struct others *o) {
   const char *later = field_text(field_find(q->d->leader->config, "settings", "name", "mode"), "after_restart");
   const double acks = field_number(q->primary, "acks");
@@ -360,6 +385,11 @@ static void weigh_mode_to_come(const struct question *q, const struct others *o)
           later, acks, o->ready + o->unsure);
 }
 
+/* @stop (restart: no effect, remove: not safe): No other follower keeps up. This rule also applies in `async` mode.
+ * @stop (restart: no effect, remove: not safe): Too few nodes would remain for a promotion. With automatic failover,
+ *   this includes the case that all remaining followers have priority 0 (never promoted automatically).
+ * @stop (restart: no effect, remove: unknown): Another node's log is damaged, so this node may have the only intact
+ *   copy. */
 static void weigh_those_left(const struct question *q, const struct others *o) {
   const cJSON *quorum = field_object(q->primary, "quorum");
   const bool peer = field_find(quorum, "peers", "node_id", q->x->id) != NULL;
@@ -388,7 +418,9 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
     weigh(q, SAFETY_YES, "After the removal, restarting any node will block writes");
 }
 
-/* The primary refuses a removal after which the voters could not satisfy ack-regions, even if all were in sync. */
+/* The primary refuses a removal after which the voters could not satisfy ack-regions, even if all were in sync.
+ *
+ * @stop (restart: no effect, remove: not safe): The node is the last voter of a region that `ack-regions` needs. */
 static void weigh_regions_left(const struct question *q) {
   const cJSON *regions = field_object(q->primary, "regions"), *member = field_membership_entry(q->primary, q->x->id);
   const cJSON *region = field_find(regions, "list", "name", field_text(member, "region"));
@@ -423,6 +455,10 @@ static void add_removal_steps(const struct question *q) {
   }
 }
 
+/* @stop (restart: safe, remove: unknown): The node is disconnected from the primary and does not respond, so the
+ *   doctor cannot check what data it holds.
+ * @stop (restart: unknown, remove: unknown): The node is connected to the primary but does not respond, or writes
+ *   would depend on another follower that is connected but does not respond. */
 static void weigh_follower(const struct question *q) {
   struct others o;
   count_others(q, &o);
@@ -453,6 +489,9 @@ static int mode_strictness(const cJSON *status) {
   return field_is(status, "mode", "sync") ? 2 : field_is(status, "mode", "semi-sync");
 }
 
+/* @note could_lead: The doctor suggests a switchover only to a follower whose mode is at least as strict as the
+ *   primary's, that would have enough followers for its mode, and whose region is in sync. Among equal priorities,
+ *   it prefers the primary's region. */
 static bool could_lead(const struct question *q, const struct doctor_node *n) {
   const cJSON *entry = field_find(q->primary, "followers", "node_id", n->id);
   const cJSON *peers = field_list(field_object(n->status, "quorum"), "peers");
@@ -467,7 +506,9 @@ static double rank_of(const struct question *q, const struct doctor_node *n) {
   return 2 * priority_of(q, n) + (*region && field_is(q->primary, "region", region));
 }
 
-/* With a coordinator, SIGTERM also triggers a switchover, but the doctor cannot tell whether that would succeed. */
+/* With a coordinator, SIGTERM also triggers a switchover, but the doctor cannot tell whether that would succeed.
+ *
+ * @stop (restart: not safe, remove: not safe): The node is the primary. Switch over to another node first. */
 static void weigh_primary(const struct question *q) {
   const struct doctor_node *successor = NULL;
   const char *options = q->d->findings->options;
@@ -506,6 +547,8 @@ static void weigh_primary(const struct question *q) {
 
 /* ---- the cluster as a whole ---------------------------------------------------------------------- */
 
+/* @stop (restart: not safe, remove: not safe): The cluster has no primary, so a promotion may need the node's
+ *   promise (vote) or its log. */
 static void weigh_without_leader(const struct question *q) {
   if (q->d->leaders)
     weigh(q, SAFETY_UNKNOWN, "More than one node acts as the primary");
@@ -527,6 +570,9 @@ static bool changes_primary(const struct diagnosis *d) {
          !(field_is(coordinator, "state", "leading") && field_true(coordinator, "reachable"));
 }
 
+/* @stop (restart: unknown, remove: unknown): The primary does not respond, is about to be replaced, or runs a
+ *   release that does not report how many followers its writes wait for.
+ * @stop (restart: unknown, remove: unknown): A [membership change](docs/operations/members.md) is pending. */
 static void answer(const struct diagnosis *d, const struct doctor_node *x, bool removing, struct stop_answer *out) {
   const cJSON *primary = d->leader ? d->leader->status : NULL;
   const struct question q = {d, x, primary, field_find(primary, "followers", "node_id", x->id), removing, out};

@@ -122,6 +122,7 @@ static double ahead_most_ms(const struct doctor_node *n) {
   return field_number(n->status, "wall_ms") + 1 - n->asked->sent_ms;
 }
 
+/* @finding clock-differs (warning): The clocks of two nodes differ by one second or more. */
 static void check_clocks(struct diagnosis *d) {
   char *text = d->topic[TOPIC_CLOCKS], unreported[SENTENCES_BYTES] = "";
   const struct doctor_node *fast = NULL, *slow = NULL;
@@ -159,6 +160,7 @@ static void release_of(const struct doctor_node *n, char out[120]) {
            field_object(n->status, "verdict") ? "" : "an older release, ", reads > 0 ? reads : 1);
 }
 
+/* @finding versions-differ (note): The nodes run different releases. */
 static void check_versions(struct diagnosis *d) {
   char *text = d->topic[TOPIC_VERSIONS], its[120], other[120];
   bool told[DOCTOR_NODES_MAX] = {0};
@@ -234,6 +236,8 @@ static void compare(struct diagnosis *d, const char *name, char *serious) {
   if (among(name, affects_guarantees)) sentences_add(serious, "--%s is %s", name, values);
 }
 
+/* @finding reload-failed (warning): A node could not reload its configuration file.
+ * @finding restart-pending (note): A node has changed settings that take effect only after a restart. */
 static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
   const cJSON *one, *settings = field_list(n->config, "settings");
   char list[SENTENCES_BYTES] = "";
@@ -254,6 +258,8 @@ static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
   }
 }
 
+/* @finding settings-differ (warning): Nodes differ in `mode`, `acks`, `ack`, `durability`, `archive`,
+ *   `cluster-name`, `lease-ttl`, `on-coordinator-loss`, `max-bytes`, `max-bytes-prefix` or `token-retain`. */
 static void check_settings(struct diagnosis *d) {
   char *text = d->topic[TOPIC_SETTINGS], unreported[SENTENCES_BYTES] = "", serious[SENTENCES_BYTES] = "";
   const cJSON *names = NULL;

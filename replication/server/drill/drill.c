@@ -184,6 +184,16 @@ void drill_report(struct drill *d, struct drill_report *r) {
   pthread_mutex_unlock(&d->mu);
 }
 
+/* @status drill (object or null): This node's part in a [drill](docs/operations/drills.md), or null if there is
+ *   none.
+ * @status drill.id (string): The id of the drill.
+ * @status drill.state (string): `running`, `isolated` (cut off from the other nodes and from etcd), `restoring` or
+ *   `ending`.
+ * @status drill.deadline_in_ms (number): The time until the node undoes the drill by itself or, if it is `ending`,
+ *   gives up taking its role back.
+ * @status drill.takes_role_back (boolean): True if this node was the primary before the drill, and will switch over
+ *   when the fault has ended.
+ * @status drill.error (string): Why the last attempt to take the primary role back failed, or an empty string. */
 static bool add_report(cJSON *status, const struct drill_report *r) {
   if (r->state == DRILL_IDLE) return json_null(status, "drill");
   cJSON *o = cJSON_AddObjectToObject(status, "drill");

@@ -10,9 +10,12 @@
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
+/* @rows erasures */
 const struct field_spec erasure_fields[] = {
     {FIELD(struct erasure_status, total), METRIC_COUNTER, "erasures_total", "Erasures that this cluster has recorded."},
     {FIELD(struct erasure_status, open), METRIC_GAUGE, "erasures_open", "Erasures that are not complete."},
+    /* @status erasures.oldest_open_ms (number): The age of the oldest open erasure, or 0. If more than 256 are open,
+     *   a follower estimates it from 256 of them. */
     {FIELD(struct erasure_status, oldest_open_ms), METRIC_WHOLE_SECONDS, "erasure_oldest_open_seconds",
      "Age of the oldest open erasure, or 0."},
     {0}};
@@ -24,6 +27,14 @@ void erasure_status_get(dw_engine *e, struct erasure_status *s) {
   s->oldest_open_ms = s->open && now_ms > oldest_ms ? now_ms - oldest_ms : 0;
 }
 
+/* @status erasures.list[].id (string): The erasure's id.
+ * @status erasures.list[].state (string): `deleting`, `purging` or `purged`.
+ * @status erasures.list[].prefix (boolean): Whether it erases a prefix.
+ * @status erasures.list[].remote (boolean): Whether it was requested in a linked cluster.
+ * @status erasures.list[].keys (number): The number of keys that the request has deleted in this cluster.
+ * @status erasures.list[].requested_ms (number): When it was requested, since the Unix epoch.
+ * @status erasures.list[].purged_ms (number): When all nodes of this cluster had finished, or 0.
+ * @status erasures.list[].waiting_for (string): What keeps it open, as far as this node knows. */
 cJSON *erasure_json(const dw_erasure *r) {
   cJSON *o = cJSON_CreateObject();
   if (json_text(o, "id", r->id) && json_text(o, "state", erasure_state_name(r->state)) &&
@@ -52,6 +63,9 @@ int erasure_add_unpurged_nodes(dw_engine *e, const dw_erasure *r, cJSON *erasure
   return rc;
 }
 
+/* @status erasures (object or null): The [erasures](docs/operations/security/erasure.md). It is null before the
+ *   first one, or if the node cannot read them.
+ * @status erasures.list (array): The 16 newest open erasures, out of a sample of 256 if more are open. */
 bool erasure_status_json(cJSON *status, const struct erasure_status *s) {
   if (!s->total) return json_null(status, "erasures");
   cJSON *o = cJSON_AddObjectToObject(status, "erasures");

@@ -5,6 +5,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* @status latency.KIND.count (number): The number of measured operations.
+ * @status latency.KIND.sum_us (number): The total duration of the measured operations, in microseconds.
+ * @status latency.KIND.buckets (array): The cumulative counts, in the order of `latency.bounds_us`.
+ * @status latency.KIND.buckets[] (number): The number of operations that took no longer than the corresponding
+ *   bound. */
 static void put_counts(FILE *f, const char *name, const struct latency_counts *each, unsigned n) {
   struct latency_counts all = {0};
   for (unsigned i = 0; i < n; i++) latency_join(&each[i], &all);
@@ -14,6 +19,15 @@ static void put_counts(FILE *f, const char *name, const struct latency_counts *e
   fputs("]}", f);
 }
 
+/* @status write_saturation_percent (number): Recent write latency as a percentage of the [overload
+ *   target](docs/operations/overload.md), or 0 without one.
+ * @status overload_refusals (number): Writes that admission control or a rate limit has refused since the node
+ *   started.
+ * @status latency (object): The [latency histograms](docs/reference/metrics.md).
+ * @status latency.bounds_us (array): The bucket bounds, which all histograms share.
+ * @status latency.bounds_us[] (number): The upper bound of one bucket, in microseconds.
+ * @status latency.KIND (object): One histogram. `KIND` stands for the four fields `commit` (writes), `sync` (syncs
+ *   of the log to disk), `apply` (applying commits to the store) and `read` (key reads). */
 char *latency_json_join(char *status, const struct latency_snapshot *m, const struct resp_metrics *clients, size_t *n) {
   char *all = NULL;
   size_t len = 0;

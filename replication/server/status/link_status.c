@@ -8,7 +8,9 @@
 #include "replication/util/text.h"
 #include "wal/format.h"
 
+/* @rows multi_primary */
 const struct field_spec merge_fields[] = {
+    /* @status multi_primary.name (string): The cluster's name. */
     {FIELD(dw_merge_status, name)},
     {FIELD(dw_merge_status, conflicts), METRIC_GAUGE, "conflict_log_entries",
      "Losing values that are in the conflict log."},
@@ -19,9 +21,14 @@ const struct field_spec merge_fields[] = {
      "1 if the cluster may have lost writes, and has not caught up with all linked clusters."},
     {0}};
 
+/* @rows multi_primary.links[] */
 const struct field_spec link_fields[] = {
+    /* @status multi_primary.links[].remote_cluster (string): The name of the remote cluster, once it has answered. */
     {FIELD(struct link_summary, remote_cluster)},
+    /* @status multi_primary.links[].error (string): The reason why the link is not connected. */
     {FIELD(struct link_summary, error)},
+    /* @status multi_primary.links[].lag_ms (number): The time since the link last had all changes of the remote,
+     *   without the network delay. It starts at 0 when this node begins to run the link. */
     {FIELD(struct link_summary, lag_ms), METRIC_SECONDS, "link_lag_seconds",
      "Time since the link last had all changes of the remote cluster. It grows while the link is down or paused."},
     {FIELD(struct link_summary, lag_commits), METRIC_GAUGE, "link_lag_commits",
@@ -65,12 +72,19 @@ void link_status_get(dw_engine *e, struct link_status *out) {
   free(links);
 }
 
+/* @status multi_primary.links[].name (string): The link's name.
+ * @status multi_primary.links[].state (string): `connecting`, `snapshot`, `catching-up`, `streaming`, `paused`,
+ *   `stopped`, or `standby` on a follower. */
 static bool add_link(cJSON *list, const struct link_summary *l) {
   cJSON *o = json_append_object(list);
   return json_text(o, "name", l->name) && json_text(o, "state", dw_link_state_name(l->state)) &&
          json_fields(o, link_fields, l);
 }
 
+/* @status multi_primary (object or null): The state of [multi-primary replication](docs/guides/multi-primary.md). It
+ *   is null if the cluster does not use it, or if the node cannot read it.
+ * @status multi_primary.links (array): The links on which this cluster pulls changes. Only the primary knows their
+ *   lag. */
 bool link_status_json(cJSON *status, const struct link_status *s) {
   if (!s->known) return json_null(status, "multi_primary");
   cJSON *o = cJSON_AddObjectToObject(status, "multi_primary");

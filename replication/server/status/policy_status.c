@@ -111,6 +111,7 @@ char *policy_list_json(dw_engine *e) {
   return json;
 }
 
+/* @rows policies */
 const struct field_spec policy_fields[] = {
     {FIELD(struct policy_status, count), METRIC_GAUGE, "policies",
      "Policies for prefixes and users that this node has."},
@@ -137,6 +138,8 @@ void policy_status_get(dw_engine *e, struct policy_status *out) {
   free(all);
 }
 
+/* @status policies (object or null): A summary of the [policies](docs/guides/policies.md), or null if the node
+ *   cannot read them. */
 bool policy_status_json(cJSON *status, const struct policy_status *s) {
   if (s->rc) return json_null(status, "policies");
   return json_fields(cJSON_AddObjectToObject(status, "policies"), policy_fields, s);

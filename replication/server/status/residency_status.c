@@ -56,6 +56,7 @@ int residency_json_fill(cJSON *o, dw_engine *e) {
   return rc ? rc : dw_residency_copies(e, add_copy, copies);
 }
 
+/* @rows residency */
 const struct field_spec residency_fields[] = {
     {FIELD(struct residency_status, rules), METRIC_GAUGE, "residency_rules", "Residency rules that this node obeys."},
     {FIELD(struct residency_status, refusals), METRIC_COUNTER, "residency_refusals_total",
@@ -67,6 +68,7 @@ struct residency_status residency_status_get(dw_engine *e) {
   return (struct residency_status){r->rules, r->refusals};
 }
 
+/* @status residency (object): A summary of [data residency](docs/operations/security/residency.md). */
 bool residency_status_json(cJSON *status, const struct residency_status *s) {
   return json_fields(cJSON_AddObjectToObject(status, "residency"), residency_fields, s);
 }

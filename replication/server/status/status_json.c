@@ -48,11 +48,27 @@ static bool add_name(cJSON *o, const char *field, const struct status_epochs *e,
   return json_text(o, field, node_id ? members_label(&e->known, node_id).text : "");
 }
 
+/* @status followers[].listen_address (string): The replication address of the follower, or `""` if the follower does
+ *   not listen or the address is unknown. */
 static bool add_listen_address(cJSON *o, const struct status_epochs *e, uint64_t node_id) {
   const struct msg_member *m = members_find(&e->known, node_id);
   return json_text(o, "listen_address", m ? m->listen : "");
 }
 
+/* @status followers[].behind (string): The [cause of the
+ *   lag](docs/monitoring/forecasts.md#why-a-follower-is-behind), or `no` if the follower is not behind.
+ * @status followers[].behind_text (string): The cause of the lag as human-readable text.
+ * @status followers[].applies_per_s (number or null): The number of writes that the follower applies per second. It
+ *   is the average of the last five seconds.
+ * @status followers[].gains_per_s (number or null): The number of writes per second by which the lag shrinks. It is
+ *   negative if the lag is growing.
+ * @status followers[].catches_up (boolean or null): True if the follower will catch up at the current rates.
+ * @status followers[].caught_up_in_ms (number or null): The estimated time until the follower has caught up. It is 0
+ *   if the follower is not behind, and null while the rates of the last five and ten seconds disagree.
+ * @status followers[].round_trip_us (number or null): The shortest round trip between the follower and the primary
+ *   in the last ten seconds, in microseconds.
+ * @status followers[].clock_ahead_ms (number or null): How far the follower's clock is ahead of this node's clock.
+ *   It is negative if the follower's clock is behind. The value is too low by the one-way network delay. */
 static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_epochs *e) {
   const struct follower_forecast one = forecast_for_follower(&e->node_forecast, f);
   const struct lag_diagnosis *v = &one.lag;
@@ -67,7 +83,10 @@ static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_e
          json_i64_if(o, "clock_ahead_ms", one.clock_heard, one.clock_ahead_ms);
 }
 
-/* Of a node that has not said it: null. */
+/* Of a node that has not said it: null.
+ *
+ * @status followers[].format_reads (number or null): The newest [data format](docs/operations/deploy/upgrading.md)
+ *   that the follower can read. */
 static bool add_reads(cJSON *o, const struct upgrade_decision *u, uint64_t node_id) {
   uint32_t i = 0;
   while (i < u->count && u->node[i].node_id != node_id) i++;
@@ -75,6 +94,19 @@ static bool add_reads(cJSON *o, const struct upgrade_decision *u, uint64_t node_
   return json_u64_if(o, "format_reads", reads, reads);
 }
 
+/* @status followers[].node_id (string): The id of the follower.
+ * @status followers[].name (string): The name of the follower.
+ * @status followers[].region (string): The region of the follower.
+ * @status followers[].address (string): The address from which the follower connects.
+ * @status followers[].state (string): `disconnected`, `connecting`, `bootstrapping`, `catching-up`, `streaming` or
+ *   `refused`.
+ * @status followers[].error (string): The reason why the follower's last connection ended.
+ * @status followers[].reason (string): The cause of `error` for programs, with the values of `primary_reason`.
+ * @status followers[].counts (boolean): True if the follower's acknowledgements count toward writes.
+ * @status followers[].does_not_count (string): The reason why the acknowledgements do not count. The field is
+ *   present only if `counts` is false.
+ * @status followers[].delayed (boolean): True if the node is a delayed follower.
+ * @status followers[].sent_bytes (number): The number of bytes sent to the follower on the current connection. */
 static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed,
                          const struct status_epochs *e) {
   const struct follower_reason *why = follower_reason(&e->reasons, f->node_id);
@@ -88,7 +120,10 @@ static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, 
          (counts || json_text(o, "does_not_count", e->membership.version ? STATUS_NOT_A_VOTER : STATUS_UNCOUNTED));
 }
 
-/* Before the node's own fields, so that a reader that greps for the last "applied_lsn" gets the node's. */
+/* Before the node's own fields, so that a reader that greps for the last "applied_lsn" gets the node's.
+ *
+ * @status followers (array): Up to 64 nodes that follow this node or are [expected
+ *   to](docs/monitoring/health.md#expected-followers). */
 static bool add_followers(cJSON *o, const dw_status *s, const struct uncounted *u, const struct status_epochs *e) {
   cJSON *list = cJSON_AddArrayToObject(o, "followers");
   if (!list) return false;
@@ -99,6 +134,14 @@ static bool add_followers(cJSON *o, const dw_status *s, const struct uncounted *
   return true;
 }
 
+/* @status members[].node_id (string): The id of the member.
+ * @status members[].name (string): The name of the member.
+ * @status members[].role (string): The role of the member.
+ * @status members[].address (string): The replication address of the member.
+ * @status members[].client_address (string): The address at which clients reach the member.
+ * @status members[].region (string): The region of the member.
+ * @status members[].priority (number): The failover priority of the member. A member with priority 0 is never
+ *   promoted automatically. */
 static bool add_member(cJSON *list, const dw_member *m, const struct status_epochs *e) {
   cJSON *o = json_append_object(list);
   return json_id(o, "node_id", m->node_id) && json_text(o, "role", status_role(m->role)) &&
@@ -107,6 +150,8 @@ static bool add_member(cJSON *list, const dw_member *m, const struct status_epoc
          add_name(o, "name", e, m->node_id);
 }
 
+/* @status members (array): The nodes that this node knows of: its own followers, and the primary and the nodes
+ *   connected to the primary as last reported to this node. */
 static bool add_members(cJSON *o, const dw_status *s, const struct status_epochs *e) {
   cJSON *list = cJSON_AddArrayToObject(o, "members");
   for (uint32_t i = 0; list && i < s->member_count && i < DW_STATUS_MAX_MEMBERS; i++)
@@ -114,6 +159,10 @@ static bool add_members(cJSON *o, const dw_status *s, const struct status_epochs
   return list != NULL;
 }
 
+/* @status encryption_state (string): `off`, `not_enabled`, `no_key`, `converting` or `complete`; see [Follow the
+ *   progress](docs/operations/security/encryption.md#follow-the-progress).
+ * @status encryption_key (string): The id of the data key that [encrypts](docs/operations/security/encryption.md)
+ *   new log blocks. Empty if the log is not encrypted. */
 static bool add_encryption(cJSON *o, const struct encryption_progress *p) {
   char key[17] = "";
   if (p->log_key) snprintf(key, sizeof key, "%016llx", (unsigned long long)p->log_key);
@@ -121,7 +170,17 @@ static bool add_encryption(cJSON *o, const struct encryption_progress *p) {
          json_fields(o, encryption_fields, p);
 }
 
-/* Whoever holds the next format up, by name; what the others read stands in `followers`. */
+/* Whoever holds the next format up, by name; what the others read stands in `followers`.
+ *
+ * @status upgrade_done (boolean): True if `format` is at least 2. Format 3 begins only when a feature is used, so it
+ *   is never pending.
+ * @status upgrade_waits_for (string): The nodes that are blocking the upgrade to format 2.
+ * @status upgrade_nodes (array): The nodes whose support is checked before a format upgrade.
+ * @status upgrade_nodes[].node_id (string): The id of the node.
+ * @status upgrade_nodes[].address (string): The address of the node.
+ * @status upgrade_nodes[].format_reads (number or null): The newest data format that the node can read.
+ * @status upgrade_nodes[].features (string): The features that the node supports, separated by `, `.
+ * @status upgrade_nodes[].holds_up (boolean): True if the node is blocking the upgrade. */
 static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs *e) {
   char who[UPGRADE_TEXT_BYTES] = "";
   if (!json_fields(o, format_fields, s) || !add_encryption(o, &e->encryption)) return false;
@@ -146,6 +205,14 @@ static const char *reason_of(uint32_t reason) {
   return reason && reason < sizeof names / sizeof *names ? names[reason] : "unknown";
 }
 
+/* @status history (object): Whether [confirmed writes may be
+ *   missing](docs/operations/backup/copying.md#lost-history).
+ * @status history.unverified (boolean): True if the node began with copied data, and has not caught up with a
+ *   primary since.
+ * @status history.gap (string): The cause of the cluster's latest gap: `restore`, `copy` or `forced`. It is empty if
+ *   there is none.
+ * @status history.gap_lsn (number): The last LSN before that gap, or 0.
+ * @status history.gap_ms (number): The time of that gap since the Unix epoch, or 0. */
 static bool add_history(cJSON *status, const dw_history *h) {
   static const char *const names[] = {"", "restore", "copy", "forced"};
   cJSON *o = cJSON_AddObjectToObject(status, "history");
@@ -154,6 +221,13 @@ static bool add_history(cJSON *status, const dw_history *h) {
          json_u64(o, "gap_lsn", h->gap_lsn) && json_u64(o, "gap_ms", h->gap_ms);
 }
 
+/* @status epochs[].epoch (number): The epoch number.
+ * @status epochs[].term (number): The term of the epoch.
+ * @status epochs[].node_id (string): The node that was the primary during the epoch.
+ * @status epochs[].reason (string): The event that started the epoch: `created`, `opened` or `promoted`.
+ * @status epochs[].wall_ms (number): The start time of the epoch, in milliseconds since the Unix epoch.
+ * @status epochs[].start_lsn (number): The LSN of the last commit before the epoch.
+ * @status epochs[].start_chain (string): The log's chain hash (a running hash of the log's contents) at `start_lsn`. */
 static bool add_epoch(cJSON *list, const struct epoch_record *r) {
   cJSON *o = json_append_object(list);
   char chain[33];
@@ -164,6 +238,12 @@ static bool add_epoch(cJSON *list, const struct epoch_record *r) {
          json_text(o, "start_chain", chain);
 }
 
+/* @status failover (string): The [failover readiness](docs/monitoring/health.md#failover-readiness). The text either
+ *   begins with `ready` or explains what prevents a failover.
+ * @status failover_state (string): The failover readiness for programs: `ready`, `not-ready`, `unknown`, `no-peers`
+ *   or `one-voter`.
+ * @status failover_may_lose_writes (boolean): True if a failover is possible, but some writes wait for too few
+ *   followers to survive it. */
 static bool add_readiness(cJSON *o, const struct failover_readiness *r) {
   static const char *const states[] = {[READINESS_NO_PEERS] = "no-peers",
                                        [READINESS_UNKNOWN] = "unknown",
@@ -177,6 +257,11 @@ static bool add_readiness(cJSON *o, const struct failover_readiness *r) {
          json_bool(o, "failover_may_lose_writes", r->may_lose);
 }
 
+/* @status role_hook (object or null): The state of the [`--on-role-change`
+ *   command](docs/operations/role-change-hook.md#when-the-command-fails). It is null without one.
+ * @status role_hook.running (boolean): True while the command runs.
+ * @status role_hook.failures (number): The number of runs that have failed since the node started.
+ * @status role_hook.last_error (string): The last failure that no later run has made up for, or `""`. */
 static bool add_role_hook(cJSON *status, const struct role_hook_status *h) {
   if (!h->configured) return json_null(status, "role_hook");
   cJSON *o = cJSON_AddObjectToObject(status, "role_hook");
@@ -184,13 +269,32 @@ static bool add_role_hook(cJSON *status, const struct role_hook_status *h) {
          json_text(o, "last_error", h->error);
 }
 
+/* @status commit_stall (string): What the commit path is doing if it has
+ *   [stalled](docs/monitoring/health.md#stalled-commits), or `""`. The values are `evaluating` (a script, or the
+ *   reads of a conditional write), `appending` and `syncing` (the log), `applying` (to the store), `followers`
+ *   (waiting for them to connect or acknowledge), `callback` (of an embedding program), and `evicting`, `paused` or
+ *   `queued` (holding writes back for eviction, a switchover or another reason).
+ * @status primary_reason (string): Why this follower does not replicate: `diverged` (it must rejoin), `gave-up` (it
+ *   cannot open the primary's checkpoints), or `""` for any other case. */
 static bool add_reasons(cJSON *o, const struct status_epochs *e) {
   return add_readiness(o, &e->readiness) && add_role_hook(o, &e->warnings.role_hook) &&
          json_text(o, "primary_reason", link_end_name(e->facts.link_end)) &&
          json_text(o, "commit_stall", commit_activity_name(e->facts.engine.stall.doing));
 }
 
-/* The newest ones, oldest first. */
+/* The newest ones, oldest first.
+ *
+ * @status security_warning (string): A description of [how the node is
+ *   exposed](docs/operations/security/README.md#the-security-warning) to other machines.
+ * @status audit_problem (string): The reason why the audit log cannot be written.
+ * @status settings_differ (string): A description of how `--mode`, `--acks` or the number of `--peers` differs
+ *   between nodes. With a membership record, only the modes of the voters are compared.
+ * @status log_lines_lost (number): The number of diagnostic log messages that were dropped because their destination
+ *   did not accept them.
+ * @status epochs_total (number): The total number of epochs, including those that `epochs` omits.
+ * @status epochs (array): The last 32 epochs, oldest first.
+ * @status membership (object): The [members of the cluster](docs/operations/members.md), as this node knows them.
+ *   `dabbawal member list --json` prints this object. */
 static bool add_epochs(cJSON *o, const struct status_epochs *e) {
   cJSON *list = cJSON_AddArrayToObject(o, "epochs");
   for (size_t i = 0; list && i < e->count; i++)
@@ -251,6 +355,14 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   return DW_OK;
 }
 
+/* @status node_id (string): The id of this node.
+ * @status cluster_id (string): The id of the cluster, as 32 hexadecimal digits. It is `""` until a new follower has
+ *   connected to its primary.
+ * @status role (string): `primary` or `follower`.
+ * @status region (string): The node's region in the membership record, or else the value of `--region`.
+ * @status version (string): The version of the program.
+ * @status build (string): The version of the Debian package. If the program does not come from a package, this
+ *   equals `version`. */
 static bool add_identity(cJSON *o, const dw_status *s) {
   struct hash128 cluster;
   char hex[33];
@@ -261,7 +373,15 @@ static bool add_identity(cJSON *o, const dw_status *s) {
          json_text(o, "version", dw_version()) && json_text(o, "build", build_name());
 }
 
-/* Only of a node that has it. */
+/* Only of a node that has it.
+ *
+ * @status tls (object): The TLS state. The object is present only if the node has certificates.
+ * @status tls.mode (string): `required` or `optional`.
+ * @status tls.name (string): The name in the node's certificate.
+ * @status tls.days_left (number): The number of days until the certificate, or a CA certificate in its chain,
+ *   expires. It is negative after the expiry.
+ * @status tls.plain_links (number): The number of unencrypted connections to other nodes.
+ * @status tls.refused (number): The number of connections that the node has rejected for TLS reasons. */
 static bool add_tls(cJSON *o, const dw_status *s) {
   if (s->tls == DW_TLS_DEFAULT) return true;
   cJSON *tls = cJSON_AddObjectToObject(o, "tls");
@@ -270,7 +390,12 @@ static bool add_tls(cJSON *o, const dw_status *s) {
          json_u64(tls, "plain_links", s->tls_plain_links) && json_u64(tls, "refused", s->tls_refused);
 }
 
-/* What is wrong, most serious first; `error` is the first one's reason, where the engine has none of its own. */
+/* What is wrong, most serious first; `error` is the first one's reason, where the engine has none of its own.
+ *
+ * @status problems (array): The problems that the node has detected in its own operation.
+ * @status problems[].problem (string): The [name of the problem](docs/reference/findings.md#problems).
+ * @status problems[].why (string): The reason for the problem.
+ * @status error (string): The reason for the most serious problem. */
 static bool add_problems(cJSON *o, const dw_status *s, const struct health *h) {
   cJSON *list = cJSON_AddArrayToObject(o, "problems");
   for (unsigned i = 0; list && i < HEALTH_PROBLEMS; i++) {
@@ -281,6 +406,33 @@ static bool add_problems(cJSON *o, const dw_status *s, const struct health *h) {
   return list && json_text(o, "error", s->error[0] ? s->error : health_first(h, HEALTH_SERIOUS));
 }
 
+/* @status failed (boolean): True if the write-ahead log or the store has stopped after an error, or the disk does
+ *   not respond.
+ * @status writable (boolean): True if clients should send writes to this node.
+ * @status takes_writes (boolean): True if the node is `writable` and a write with the node's default settings is
+ *   expected to succeed.
+ * @status write_stalled (boolean): True if the store is stalling writes.
+ * @status listen_port (number): The replication port, or 0 if the node does not listen for other nodes.
+ * @status mode (string): The replication mode: `async`, `semi-sync` or `sync`.
+ * @status acks (number): The number of followers that a write waits for. It does not apply in `async` mode.
+ * @status ack (string): The acknowledgement level that a write waits for: `received`, `durable` or `applied`.
+ * @status primary_node (string): The id of the primary, or `"0"` if it is unknown.
+ * @status primary_client (string): The address at which clients reach the primary.
+ * @status primary (string): The address from which this node replicates. The field is present only on a follower.
+ * @status primary_state (string): The state of the connection to `primary`, with the same values as
+ *   `followers[].state`. The field is present only on a follower.
+ * @status epoch (number): The newest epoch in this node's log.
+ * @status term (number): The upper 32 bits of the epoch. Each promotion increases the term.
+ * @status promised_epoch (number): The epoch of the candidate to which this node gave its promise during a
+ *   promotion, or 0 if there is none. The node does not follow a primary with an earlier epoch.
+ * @status promised_node (string): The id of the candidate that received the promise, or `"0"` if there is none.
+ * @status fenced (boolean): True if this node was the primary and has been replaced.
+ * @status approximate_keys (number): The approximate number of keys.
+ * @status scrub_done_bytes (number): The number of bytes checked so far in the current pass of the
+ *   [scrub](docs/concepts/guarantees.md) (the background integrity check).
+ * @status scrub_total_bytes (number): The total number of bytes to check in the current pass.
+ * @status scrub_passes (number): The number of completed scrub passes.
+ * @status scrub_result (string): The result of the last scrub pass. */
 static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
   bool done = json_u64(o, "epoch", s->epoch) && json_u64(o, "term", epoch_term(s->epoch)) &&
               json_u64(o, "promised_epoch", s->promised_epoch) && json_id(o, "promised_node", s->promised_node) &&
@@ -302,6 +454,16 @@ static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
   return done;
 }
 
+/* @status delay (object): The state of a [delayed follower](docs/operations/backup/delayed-follower.md). The object
+ *   is present only with `--apply-delay`.
+ * @status delay.apply_delay_ms (number): The value of `--apply-delay`, the time that the follower waits before it
+ *   applies a commit.
+ * @status delay.hold (string): The stop point that was set with `dabbawal hold`. The follower applies no commits
+ *   beyond this point.
+ * @status delay.hold_at_once (boolean): True if the follower applies commits up to the stop point immediately,
+ *   without waiting for the delay.
+ * @status delay.hold_reached (boolean): True if the follower has reached the stop point.
+ * @status delay.text (string): A one-line summary of the `delay` fields. */
 static bool add_delay(cJSON *status, const dw_status *s) {
   char text[DELAY_STATUS_BYTES];
   if (!s->apply_delay_ms) return true;
@@ -318,6 +480,9 @@ void status_health(const dw_status *s, const struct status_epochs *e, struct hea
   health_evaluate(s, e ? &e->facts : &none, out);
 }
 
+/* @status archive (object): The state of the [archive](docs/operations/backup/archive.md). The object is present
+ *   only with `--archive`.
+ * @status archive.state (string): `active` if this node is writing to the archive, or `standby` if it is not. */
 static bool add_archive(cJSON *status, const dw_status *s) {
   if (s->archive_state == DW_ARCHIVE_NONE) return true;
   cJSON *o = cJSON_AddObjectToObject(status, "archive");
@@ -325,6 +490,14 @@ static bool add_archive(cJSON *status, const dw_status *s) {
          json_fields(o, archive_fields, s);
 }
 
+/* @status disk (object or null): Disk usage and the [disk space
+ *   forecast](docs/monitoring/forecasts.md#disk-space-forecast).
+ * @status disk.growth_bytes_per_hour (number or null): The rate at which disk usage grows, or null if there is no
+ *   steady growth.
+ * @status disk.full_in_ms (number or null): The estimated time until the disk is full, or null if there is no steady
+ *   growth. It is 0 while the node rejects writes for lack of space.
+ * @status disk.watched_ms (number): How long the node has been measuring disk usage for the forecast. There is no
+ *   forecast during the first minute. */
 static bool add_disk(cJSON *status, const struct disk_usage_report *d) {
   if (!d->total_bytes) return json_null(status, "disk");
   const struct disk_forecast *f = &d->forecast;
@@ -334,6 +507,14 @@ static bool add_disk(cJSON *status, const struct disk_usage_report *d) {
          json_u64(o, "watched_ms", f->watched_ms);
 }
 
+/* @status in_doubt (object or null): The [writes in doubt](docs/operations/writes-in-doubt.md), which are in the log
+ *   but are not confirmed as committed, or null if there are none.
+ * @status in_doubt.first_lsn (number): The LSN of the first uncommitted write.
+ * @status in_doubt.last_lsn (number): The LSN of the last write that was reported as in doubt.
+ * @status in_doubt.writes (number): The number of writes from `first_lsn` to `last_lsn`.
+ * @status in_doubt.for_ms (number): A lower bound on how long the oldest write has been in doubt.
+ * @status in_doubt.since_open (boolean): True if the writes were already in the log when the node was started or
+ *   promoted. `for_ms` then counts from that event. */
 static bool add_doubt(cJSON *status, const struct in_doubt_report *d) {
   if (!d->last_lsn) return json_null(status, "in_doubt");
   cJSON *o = cJSON_AddObjectToObject(status, "in_doubt");
@@ -342,6 +523,28 @@ static bool add_doubt(cJSON *status, const struct in_doubt_report *d) {
          json_bool(o, "since_open", d->since_open);
 }
 
+/* @status last_failover (object or null): The last [failover or
+ *   switchover](docs/operations/role-change-hook.md#the-probe-write-and-the-rto) by which this node replaced another
+ *   primary, or null if there was none since the node started.
+ * @status last_failover.cause (string): `automatic`, `manual` or `switchover`.
+ * @status last_failover.forced (boolean): True if the promotion was forced.
+ * @status last_failover.epoch (number): The epoch that the promotion began.
+ * @status last_failover.wall_ms (number): The Unix time at which the promotion started.
+ * @status last_failover.old_primary (string): The id of the previous primary.
+ * @status last_failover.old_primary_name (string): The name of the previous primary.
+ * @status last_failover.start_lsn (number): The last LSN that this node took over.
+ * @status last_failover.promotion_ms (number): The duration of the promotion.
+ * @status last_failover.verified (boolean): True once the probe write has committed.
+ * @status last_failover.probe_lsn (number or null): The LSN of the committed probe write.
+ * @status last_failover.rto_ms (number or null): The time from the old primary's last message to the commit of the
+ *   probe write, or null if it is unknown.
+ * @status last_failover.sync_writes_safe (boolean): True if no acknowledged sync write can be lost.
+ * @status last_failover.lost_first_lsn (number or null): The first LSN that is known to be
+ *   [lost](docs/operations/role-change-hook.md#lost-writes).
+ * @status last_failover.lost_last_lsn (number or null): The last LSN that is known to be lost.
+ * @status last_failover.loss_final (boolean): True if the old primary has handed over or has reported the end of its
+ *   log.
+ * @status last_failover.loss_text (string): A description of the lost writes. */
 static bool add_last_failover(cJSON *status, const dw_failover *f, const struct status_epochs *e) {
   if (!f->epoch) return json_null(status, "last_failover");
   cJSON *o = cJSON_AddObjectToObject(status, "last_failover");
@@ -356,6 +559,13 @@ static bool add_last_failover(cJSON *status, const dw_failover *f, const struct 
          json_bool(o, "loss_final", f->loss_final) && json_text(o, "loss_text", failover_loss_text(f).text);
 }
 
+/* @status pid (number): The process id.
+ * @status wall_ms (number): The node's system time, in milliseconds since the Unix epoch.
+ * @status uptime_ms (number or null): The time since the process started.
+ * @status resident_bytes (number or null): The resident memory of the process.
+ * @status files (object): File descriptor usage.
+ * @status files.open (number or null): The number of open file descriptors.
+ * @status files.limit (number or null): The maximum number of open file descriptors. */
 static bool add_process(cJSON *status, const struct process_info *p) {
   cJSON *files = cJSON_AddObjectToObject(status, "files");
   return json_u64_if(files, "open", p->open_files, p->open_files) &&
@@ -364,6 +574,20 @@ static bool add_process(cJSON *status, const struct process_info *p) {
          json_u64_if(status, "resident_bytes", p->resident_bytes, p->resident_bytes);
 }
 
+/* @status memory (object): Where [memory](docs/operations/deploy/memory.md) goes. The memory of clients is in
+ *   `clients`.
+ * @status memory.limit_bytes (number or null): The value of `--memory`, or null if there is no limit.
+ * @status memory.system_limit_bytes (number or null): The most memory that the machine, the container and `ulimit`
+ *   allow.
+ * @status memory.cache_bytes (number): The memory that the read caches use, including the record cache.
+ * @status memory.cache_limit_bytes (number): The value of `--block-cache`, the limit on that memory.
+ * @status memory.write_buffer_bytes (number): The size of the recent writes that are not yet in the store's files.
+ * @status memory.write_buffer_limit_bytes (number): The share of the write buffers and their indexes, which is twice
+ *   `--memtable`.
+ * @status memory.log_cache_bytes (number): The memory that holds the newest part of the log.
+ * @status memory.log_cache_limit_bytes (number): The limit on that memory.
+ * @status memory.write_queue_bytes (number): The memory of the writes that are not yet answered.
+ * @status memory.write_queue_limit_bytes (number): The limit on that memory. */
 static bool add_memory(cJSON *status, const dw_status *s, const struct status_epochs *e) {
   const uint64_t available = e->process.memory_limit;
   cJSON *o = cJSON_AddObjectToObject(status, "memory");
@@ -378,6 +602,10 @@ static bool add_memory(cJSON *status, const dw_status *s, const struct status_ep
          json_u64(o, "write_queue_limit_bytes", s->write_queue_limit_bytes);
 }
 
+/* @status name (string): The [name](docs/reference/configuration.md#node-names) of this node.
+ * @status copy_of (string): The host and path (`HOST:DIR`) of the original data directory, if this directory is a
+ *   [copy](docs/operations/backup/copying.md) that still has the original's identity.
+ * @status primary_name (string): The name of the primary, or `""` if the primary is unknown. */
 char *status_json(const dw_status *s, const struct uncounted *u, const struct status_epochs *e, size_t *n) {
   cJSON *o = cJSON_CreateObject();
   struct health health;
@@ -396,6 +624,12 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
   return text;
 }
 
+/* @status clients (object): Redis protocol connections. The object is present only with `--resp`.
+ * @status clients.connected (number): The number of connected clients.
+ * @status clients.limit (number): The value of `--max-clients`.
+ * @status clients.rejected (number): The number of connections that were rejected because of `--max-clients`.
+ * @status clients.memory_bytes (number): The memory that buffered commands and replies use.
+ * @status clients.memory_limit_bytes (number): The value of `--client-memory`, the limit on that memory. */
 char *client_json_join(char *status, const struct resp_metrics *m, size_t *n) {
   cJSON *more = cJSON_CreateObject(), *o = cJSON_AddObjectToObject(more, "clients");
   const bool complete = json_u64(o, "connected", m->connections) && json_u64(o, "memory_bytes", m->memory) &&

@@ -1,5 +1,6 @@
-"""Checks that three lists of JSON fields agree: those in docs/reference/status.md and docs/monitoring/doctor.md, those that --json
-prints, and those that have been released (fields.txt). Add a new field to both the page and fields.txt. Never change a line in fields.txt."""
+"""Checks that three lists of JSON fields agree: those in docs/reference/status.md, those that --json prints, and those that have been
+released (fields.txt). Describe a new field in its source (replication/manual/README.md) and add it to fields.txt.
+Never change a line in fields.txt."""
 
 import json
 import os
@@ -14,14 +15,15 @@ from scenes import SOURCE, doctor, leave_in_doubt, play, pretender, with_status
 
 TYPES = {dict: "object", list: "array", str: "string", int: "number", bool: "boolean", type(None): "null"}
 STANDS_FOR = {"KIND": ("commit", "sync", "apply", "read"), "ACTION": ("restart", "remove")}
-PAGES = {"status": "docs/reference/status.md", "doctor": "docs/monitoring/doctor.md"}
+REFERENCE = "docs/reference/status.md"
 seen = {"status": set(), "doctor": set()}
 
 
 def documented(page):
-    with open(f"{SOURCE}/{PAGES[page]}") as f:
-        rows = re.findall(r"^\| `([^`]+)` \| ([a-z ]+) \|", f.read().split("\n## JSON\n")[1], re.MULTILINE)
-    fields = {}
+    with open(f"{SOURCE}/{REFERENCE}") as f:
+        of_status, of_doctor = f.read().split("\n## Doctor report\n")
+    rows = re.findall(r"^\| `([^`]+)` \| ([a-z ]+) \|", of_doctor if page == "doctor" else of_status, re.MULTILINE)
+    fields = {name.rpartition("[].")[0] + "[]": "object" for name, _ in rows if "[]." in name}  # elements that have fields
     for name, types in rows:
         word = next((w for w in STANDS_FOR if w in name), None)
         fields.update({name.replace(word, each): types for each in STANDS_FOR[word]} if word else {name: types})
@@ -140,6 +142,6 @@ assert not listed - released, f"add to tests/integration/doctor/fields.txt: {sor
 for page, printed in seen.items():
     fields = documented(page)
     strange = sorted(f for f in printed if f[1] not in fields.get(f[0], "").split(" or "))
-    assert not strange, f"printed, and not so in {PAGES[page]}: {strange}"
+    assert not strange, f"printed by {page}, and not so in {REFERENCE}: {strange}"
     missing = sorted(fields.keys() - {name for name, _ in printed})
-    assert not missing, f"in {PAGES[page]}, and never printed: {missing}"
+    assert not missing, f"in {REFERENCE}, and never printed by {page}: {missing}"

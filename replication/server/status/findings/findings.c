@@ -127,7 +127,10 @@ const char *verdict_level_name(enum finding_level level) {
 
 /* ---- JSON ---------------------------------------------------------------------------------------- */
 
-/* cJSON_AddItemToArray fails only if the item is NULL, so nothing leaks. */
+/* cJSON_AddItemToArray fails only if the item is NULL, so nothing leaks.
+ *
+ * @status findings[].commands (array): The commands that carry out the advice, in order. The array is often empty.
+ * @status findings[].commands[] (string): One shell command. */
 bool commands_json(cJSON *o, const struct commands *c) {
   cJSON *list = cJSON_AddArrayToObject(o, "commands");
   for (size_t i = 0; list && i < c->count; i++)
@@ -135,6 +138,11 @@ bool commands_json(cJSON *o, const struct commands *c) {
   return list != NULL;
 }
 
+/* @status findings[].finding (string): The [name of the issue](docs/reference/findings.md).
+ * @status findings[].level (string): `note`, `warning` or `critical`.
+ * @status findings[].about (string): The id of the affected node, or `""` if the issue affects the whole cluster.
+ * @status findings[].what (string): A description of what is wrong.
+ * @status findings[].advice (string): A description of what to do. */
 static bool finding_json(cJSON *list, const struct finding *f) {
   cJSON *o = json_append_object(list);
   return json_text(o, "finding", f->name) && json_text(o, "level", finding_level_name(f->level)) &&
@@ -142,6 +150,10 @@ static bool finding_json(cJSON *list, const struct finding *f) {
          commands_json(o, &f->commands);
 }
 
+/* @status verdict (object): The overall health of the node.
+ * @status verdict.level (string): The level of the most serious health issue: `ok`, `warning` or `critical`.
+ * @status verdict.summary (string): A description of the most serious health issue, and the number of other issues.
+ * @status findings (array): Up to 96 health issues. The most serious issue comes first. */
 bool findings_json(cJSON *o, const struct findings *all, const struct verdict *v) {
   cJSON *verdict = cJSON_AddObjectToObject(o, "verdict");
   if (!verdict || !json_text(verdict, "level", verdict_level_name(v->level)) ||

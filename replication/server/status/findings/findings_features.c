@@ -11,6 +11,11 @@
 
 enum { STOPPED, DOWN, PAUSED, BEHIND, WELL };
 
+/* @finding link-stopped (warning): A [link to another cluster](docs/guides/multi-primary.md) needs an
+ *   operator, for example because the merge rules differ.
+ * @finding link-down (warning): A link is not connected, and lags by 10 seconds.
+ * @finding link-paused (warning): A link is paused.
+ * @finding link-behind (warning): A link is connected, but lags by 10 seconds. */
 static const struct {
   const char *name, *what, *advice;
 } kinds[WELL] = {
@@ -47,6 +52,8 @@ static void look_for(struct findings *all, const cJSON *status, int kind, const 
   COMMANDS_ADD(&f->commands, all->options, "link", "list", self);
 }
 
+/* @finding link-clock (warning): The [clock](docs/guides/multi-primary.md#clocks) of a link's remote is more than 5
+ *   seconds from this node's. */
 static void look_at_clocks(struct findings *all, const cJSON *status) {
   const cJSON *link;
   cJSON_ArrayForEach(link, field_list(field_object(status, "multi_primary"), "links")) {
@@ -61,6 +68,9 @@ static void look_at_clocks(struct findings *all, const cJSON *status) {
   }
 }
 
+/* @finding link-recovery (warning): The cluster [may have lost
+ *   writes](docs/guides/multi-primary.md#a-cluster-that-has-lost-its-past), and has not caught up with all linked
+ *   clusters. */
 void findings_of_links(struct findings *all, const cJSON *status, const char *self) {
   if (!field_is(status, "role", "primary")) return;
   for (int kind = 0; kind < WELL; kind++) look_for(all, status, kind, self);
@@ -73,6 +83,8 @@ void findings_of_links(struct findings *all, const cJSON *status, const char *se
   COMMANDS_ADD(&f->commands, all->options, "link", "list", self);
 }
 
+/* @finding erasure-open (warning): An [erasure](docs/operations/security/erasure.md#an-erasure-that-stays-open) has
+ *   been open for more than an hour. */
 void findings_of_erasures(struct findings *all, const cJSON *status, const char *self) {
   const cJSON *erasures = field_object(status, "erasures"), *list = field_list(erasures, "list");
   const double age_ms = field_number(erasures, "oldest_open_ms");
@@ -85,6 +97,10 @@ void findings_of_erasures(struct findings *all, const cJSON *status, const char 
   COMMANDS_ADD(&f->commands, all->options, "erasure", "list", self);
 }
 
+/* @finding prepared-old (warning): A
+ *   [transaction](docs/guides/two-phase-commit.md#a-transaction-that-stays-prepared) has been prepared for 30
+ *   seconds, or predates [lost history](docs/guides/two-phase-commit.md#after-lost-history).
+ * @finding prepared-unconfirmed (warning): A commit across clusters has waited 10 minutes for a confirmation. */
 void findings_of_prepared(struct findings *all, const cJSON *status, const char *self) {
   const cJSON *p = field_object(status, "prepared");
   const double restored = field_number(p, "restored"), unconfirmed_ms = field_number(p, "oldest_unconfirmed_ms");

@@ -14,6 +14,8 @@ struct look {
   double age_ms;    /* of this version of the record */
 };
 
+/* @finding membership-pending (critical): A membership change has been
+ *   [pending](docs/operations/members.md#when-a-change-stays-pending) for 5 seconds, and writes wait behind it. */
 static void look_at_pending(const struct look *l) {
   const cJSON *membership = field_object(l->status, "membership");
   if (!field_true(membership, "pending") || l->age_ms < PENDING_MS) return;
@@ -42,6 +44,11 @@ static const char *obstacle(const struct look *l, const char *id, const cJSON *f
   return l->age_ms < CATCH_UP_MS ? NULL : too_slow;
 }
 
+/* @finding learner-no-region (warning): A new member gets no vote, because it has no region and `ack-regions` is
+ *   set.
+ * @finding learner-stalled (warning): A [new member](docs/operations/members.md#add-a-node) does not follow the
+ *   primary 30 seconds after the last membership change, or has not caught up after an hour.
+ * @finding learner (note): A new member has no vote yet. */
 static void look_at_learner(const struct look *l, const cJSON *learner) {
   const char *id = field_id(learner, "node_id"), *address = field_text(learner, "address");
   const cJSON *follower = field_find(l->status, "followers", "node_id", id);
@@ -69,6 +76,8 @@ static void look_at_learner(const struct look *l, const cJSON *learner) {
   sentences_add(f->advice, "To cancel the addition, run 'dabbawal member remove %s %s'", l->self, address);
 }
 
+/* @finding member-replaced (warning): A node with another data directory responds at the address of a voter, and has
+ *   not [taken its place](docs/operations/members.md#replace-an-emptied-node) yet. */
 static void look_at_voter(const struct look *l, const cJSON *voter) {
   const char *id = field_id(voter, "node_id"), *other = field_id(voter, "replaced_by");
   if (!*other) return;

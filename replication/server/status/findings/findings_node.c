@@ -43,68 +43,99 @@ static const struct problem {
   int level;
   const char *what, *advice;
 } problems[] = {
+    /* @problem log-stopped (fails /healthz, /readyz, /primary) */
     {"log-stopped", FINDING_CRITICAL, "has stopped after an error in its log or store",
      "Fix the node's disk, then restart the node. If it is the primary and its disk is lost, promote a follower"},
+    /* @problem disk-hangs (fails /healthz, /readyz, /primary): The limit is 8 seconds. */
     {"disk-hangs", FINDING_CRITICAL, "has a disk that is not responding",
      "Check the disk or volume. The node resumes when the disk responds. If the disk stays hung, kill the node, and "
      "promote a follower if the node was the primary"},
+    /* @problem store-refuses (fails /readyz, /primary) */
     {"store-refuses", FINDING_CRITICAL, "cannot write to its store",
      "Check the node's disk and its log messages. The node keeps reopening the store until writes succeed"},
+    /* @problem log-damaged (fails /readyz, /primary): It applies no commits until the log is repaired. */
     {"log-damaged", FINDING_CRITICAL, "has a damaged log",
      "The node repairs its log from the other members and from --repair-from, so keep those nodes running. Then check "
      "its disk"},
+    /* @problem disk-full (fails no check): It rejects writes that add data, but [deletes still
+     *   work](docs/operations/full-disk.md). */
     {"disk-full", FINDING_CRITICAL, "has a full disk",
      "Delete keys, enlarge the disk, or remove unrelated files. Never delete files of the log or the store. Writes "
      "resume automatically"},
+    /* @problem fenced (fails /readyz, /primary) */
     {"fenced", LEFT_OUT, "was the primary but has been replaced",
      "Send writes to the new primary, and rejoin this node as a follower. Commits that only this node has are saved to "
      "files"},
+    /* @problem lease-over (fails /readyz, /primary): Another node may soon take over. */
     {"lease-over", LEFT_OUT, "has lost its lease as the primary",
      "Check etcd and the network path to it. A primary is elected automatically when etcd responds"},
+    /* @problem few-followers (fails no check): This applies in `sync` mode. If a region is the cause, the health
+     *   issue is `region-lost` or `protection-unknown`. */
     {"few-followers", FINDING_CRITICAL, "rejects writes because too few followers are connected",
      "Start the disconnected followers, or fix the network path to them. Writes resume automatically"},
+    /* @problem writes-in-doubt (fails no check) */
     {"writes-in-doubt", FINDING_CRITICAL, "has writes in doubt (logged, but not acknowledged by enough followers)",
      "Bring the followers back, and these writes will commit. Until then, clients must not assume that the writes "
      "failed, and must not retry them without an idempotency token"},
+    /* @problem degraded (fails no check) */
     {"degraded", FINDING_WARNING,
      "confirms writes without waiting for followers, because semi-sync mode has fallen back to async",
      "Bring the followers back. Do not fail over until then, because the writes that only this node has would be lost"},
+    /* @problem refused (fails /readyz if stale, /primary) */
     {"refused", LEFT_OUT, "has been rejected by its primary",
      "Fix the reported cause. If the logs have diverged, run 'dabbawal rejoin', which saves the commits that only this "
      "node has to files"},
+    /* @problem not-following (fails /readyz if stale, /primary): For example, its connection is down or its own disk
+     *   is full. */
     {"not-following", LEFT_OUT, "is not receiving commits from a primary",
      "The node's data is becoming stale. Check that the cluster has a primary ('dabbawal doctor') and that this node "
      "can reach it"},
+    /* @problem clock-wrong (fails no check): A clock appears wrong if it has jumped or disagrees with the other
+     *   nodes. */
     {"clock-wrong", FINDING_WARNING,
      "is not using its system clock for commit timestamps and key expiry, because the clock appears to be wrong or "
      "expiry is frozen after a restore",
      "Correct the system clock (see timedatectl). If the cluster was restored from a backup, run 'dabbawal go-on' to "
      "resume key expiry"},
+    /* @problem log-newer (fails /readyz if stale, /primary): It serves the data that it has already applied. */
     {"log-newer", FINDING_CRITICAL, "has commits in its log that only a newer release can apply",
      "Upgrade dabbawal on that node and restart it"},
+    /* @problem certificate (fails no check): Its certificate expires within 30 days or would be rejected by its
+     *   peers, or the node cannot use new TLS files or has rejected a renewal. An expired certificate is critical. */
     {"certificate", FINDING_WARNING, "needs a new TLS certificate",
      "Run 'dabbawal certs node NAME HOST --renew' on the machine that has the CA, and copy the files to the node's "
      "--tls-dir. No restart is needed"},
+    /* @problem archive-gap (fails no check) */
     {"archive-gap", FINDING_CRITICAL, "reports a gap in the archive, so the newest commits cannot be restored from it",
      "Keep the archive reachable, and a new base backup (a full copy of the data) will be made automatically. "
      "'dabbawal backups URL' shows what is missing"},
+    /* @problem archive-behind (fails no check): Commits have waited for 30 seconds or more. */
     {"archive-behind", FINDING_WARNING, "is behind with archiving its commits",
      "Make sure that the archive is reachable and has free space, before the node has to delete log that is not yet "
      "archived"},
+    /* @problem archive-loss (fails no check): The retention policy did not delete them. */
     {"archive-loss", FINDING_CRITICAL, "reports that objects were deleted from the archive",
      "Find and stop whatever deletes the objects, such as the bucket's lifecycle rules. 'dabbawal backups URL' shows "
      "what can still be restored. "
      "Then acknowledge the loss by deleting the marker object CLUSTER.loss from the archive, where CLUSTER is the "
      "cluster id"},
+    /* @problem archive-maintenance (fails no check): Checking it, merging its objects or making a base backup keeps
+     *   failing. */
     {"archive-maintenance", FINDING_WARNING, "cannot check or maintain the archive",
      "Fix the cause that the error names. The node must be allowed to list, read, write and delete objects in the "
      "archive"},
+    /* @problem removed (fails /readyz, /primary): It receives no commits and cannot be promoted. To use it again,
+     *   stop it, empty its data directory or run `dabbawal new-identity DIR`, start it as a follower, and run
+     *   `dabbawal member add`. */
     {"removed", LEFT_OUT, "was removed from the cluster",
      "Its data is becoming stale, so send its clients to other nodes and stop it. A new identity keeps the data, but "
      "empty the directory instead if the node was promoted or accepted writes after its removal"},
+    /* @problem store-damaged (fails /readyz on a follower): A read or a compaction has met a [corrupt
+     *   file](docs/operations/damage.md), or a read has failed with an I/O error in the last minute. */
     {"store-damaged", FINDING_CRITICAL, "has a damaged or unreadable file in its store, so reads of some keys fail",
      "Check the node's disk. If the file is corrupt, switch over if the node is the primary, then stop the node, empty "
      "its data directory and start it as a follower. A restart alone does not repair the file"},
+    /* @problem commit-stalled (fails no check): This has lasted for 5 seconds, and no other problem explains it. */
     {"commit-stalled", FINDING_CRITICAL, "has writes that are making no progress",
      "Check what the details name: the node's disk, a long script, or the followers. Writes resume automatically"},
 };
@@ -190,6 +221,9 @@ static double max_lag_ms(const struct look *l, const char *id) {
   return field_number(field_membership_entry(l->status, id), "max_lag_ms");
 }
 
+/* @finding follower-behind (warning): A follower lags by 10 seconds, or lags by 3 seconds and is falling further
+ *   behind. A member's [own lag limit](docs/operations/members.md#give-a-member-its-own-lag-limit) replaces both
+ *   numbers. Delayed followers are exempt. */
 static struct finding *add_behind(const struct look *l, const char *id, double lag_ms) {
   struct finding *f = findings_add(l->all, "follower-behind", FINDING_WARNING, id, "Node %s is %s behind",
                                    field_node_label(l->status, id), words_time(lag_ms).text);
@@ -204,6 +238,9 @@ static bool is_behind(const cJSON *follower, double limit_ms) {
   return lag_ms >= BEHIND_MS || (lag_ms >= FALLING_BEHIND_MS && field_false(follower, "catches_up"));
 }
 
+/* @finding follower-away (warning): An [expected follower](docs/monitoring/health.md#expected-followers) is not
+ *   connected.
+ * @finding follower-refused (warning): The primary has rejected an expected follower. */
 static void follower_away(const struct look *l, const cJSON *one, const char *id) {
   const cJSON *peer = field_member(l->status, id);
   const char *error = field_text(one, "error"), *name = field_node_label(l->status, id);
@@ -228,6 +265,8 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
                   or_else(l->hints.self, "HOST:PORT"), id);
 }
 
+/* @finding follower-not-counted (note): A follower is not a member, or not listed in `--peers`, so its
+ *   acknowledgements do not count. */
 static void follower_not_counted(const struct look *l, const cJSON *one, const char *id) {
   const char *address = address_or_none(field_text(one, "listen_address"));
   if (l->recorded && field_member(l->status, id)) return; /* findings_of_membership reports it */
@@ -244,6 +283,8 @@ static void follower_not_counted(const struct look *l, const cJSON *one, const c
                              "to --peers on all nodes, unless it is meant only to serve reads");
 }
 
+/* @finding bootstrapping (warning): A follower is receiving a full copy of the data.
+ * @finding clock-differs (warning): A follower's clock differs from this node's clock by 5 seconds or more. */
 static void look_at_follower(const struct look *l, const cJSON *one) {
   const char *id = or_else(field_id(one, "node_id"), "?"), *name = field_node_label(l->status, id);
   struct finding *f;
@@ -275,6 +316,7 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
   }
 }
 
+/* @finding no-followers (note): The primary has no followers. */
 static void look_at_followers(const struct look *l) {
   const cJSON *one, *list = field_list(l->status, "followers");
   if (l->primary && field_true(l->status, "fenced")) return; /* followers are expected to leave a fenced primary */
@@ -313,6 +355,9 @@ static bool lacks_candidate(const struct look *l) {
   return l->primary && field_object(l->status, "coordinator") && cJSON_GetArraySize(members) > 1;
 }
 
+/* @finding no-failover (warning): [No node could take over](docs/monitoring/health.md#failover-readiness) if the
+ *   primary failed, or etcd is used and all followers have priority 0.
+ * @finding no-peers (note): `--peers` is not set, or the membership record has only one voter. */
 static void look_at_failover(const struct look *l) {
   const cJSON *followers = field_list(l->status, "followers");
   struct finding *f;
@@ -339,6 +384,11 @@ static void look_at_failover(const struct look *l) {
   }
 }
 
+/* @finding coordinator-stranger (critical): A different cluster already uses this cluster's name in etcd.
+ * @finding failover-paused (warning): Automatic failover is paused.
+ * @finding failover-limit (warning): The cluster has reached `--max-failovers-per-hour`.
+ * @finding coordinator-away (warning): The node cannot reach etcd.
+ * @finding coordinator-full (warning): etcd does not accept writes. */
 static void look_at_coordinator(const struct look *l) {
   const cJSON *c = field_object(l->status, "coordinator");
   struct finding *f;
@@ -377,6 +427,10 @@ static void look_at_coordinator(const struct look *l) {
 
 /* ---- resource limits ---- */
 
+/* @finding disk-soon-full (critical): The disk is [forecast](docs/monitoring/forecasts.md#disk-space-forecast) to be
+ *   full within an hour.
+ * @finding disk-soon-full (warning): The disk is forecast to be full within a day, or the remaining space is below
+ *   both 2% and 5 GB. */
 static void look_at_disk(const struct look *l) {
   const cJSON *disk = field_object(l->status, "disk");
   const double in_ms = field_number(disk, "full_in_ms"), left = field_number(disk, "left_bytes");
@@ -399,6 +453,8 @@ static void look_at_disk(const struct look *l) {
                              "keeps growing until you release the stop point with 'dabbawal hold NODE --release'");
 }
 
+/* @finding rewrite-needs-space (warning): A key rotation, an erasure or a compaction [waits for disk
+ *   space](docs/monitoring/forecasts.md#space-for-rewrites). */
 static void look_at_rewrite(const struct look *l) {
   const double lacks = field_number(field_object(l->status, "disk"), "rewrite_lacks_bytes");
   if (!(lacks > 0) || findings_have(l->all, "disk-full", l->id)) return;
@@ -420,6 +476,9 @@ static void look_at_limit(const struct look *l, const char *object, const char *
   sentences_add(f->advice, "%s", advice);
 }
 
+/* @finding memory-above-limit (warning): The resident memory of the process exceeds
+ *   [`--memory`](docs/operations/deploy/memory.md#what-the-limit-does-not-cover).
+ * @finding memory-limit-too-high (warning): `--memory` is more than the machine, the container or `ulimit` allows. */
 static void look_at_memory(const struct look *l) {
   const cJSON *memory = field_object(l->status, "memory");
   const double limit = field_number(memory, "limit_bytes"), available = field_number(memory, "system_limit_bytes");
@@ -446,6 +505,12 @@ static void look_at_memory(const struct look *l) {
 #define SAME_MODE_ADVICE                                                                                               \
   "Give all voters the same --mode. To keep failover safe, change it only while all of them are connected"
 
+/* @finding settings-differ (warning): Replication settings differ between nodes. The field `settings_differ` has the
+ *   details.
+ * @finding insecure (warning): The node is exposed to the network without full protection. The field
+ *   `security_warning` has the details.
+ * @finding no-audit (warning): The node cannot write its audit log. The field `audit_problem` has the details.
+ * @finding upgrade-waits (note): A node is blocking the upgrade to the next data format. */
 static const struct remark {
   const char *field, *name;
   enum finding_level level;
@@ -474,6 +539,8 @@ static void look_at_remarks(const struct look *l) {
   }
 }
 
+/* @finding role-hook-failed (warning): The [`--on-role-change` command has
+ *   failed](docs/operations/role-change-hook.md#when-the-command-fails). */
 static void look_at_role_hook(const struct look *l) {
   const char *error = field_text(field_object(l->status, "role_hook"), "last_error");
   if (!*error) return;
@@ -485,6 +552,8 @@ static void look_at_role_hook(const struct look *l) {
                            "command runs again when the node restarts or changes its role");
 }
 
+/* @finding drill (critical): A [drill](docs/operations/drills.md) has isolated this node. It is a note on the other
+ *   nodes that take part. */
 static void look_at_drill(const struct look *l) {
   const cJSON *drill = field_object(l->status, "drill");
   const bool isolated = field_is(drill, "state", "isolated");
@@ -502,6 +571,14 @@ static void look_at_drill(const struct look *l) {
                   left.text, or_else(l->hints.self, "HOST:PORT"));
 }
 
+/* @finding diverged (warning): The node has saved [commits that the current primary does not
+ *   have](docs/concepts/failover.md) to files.
+ * @finding damage (warning): The scrub (the background integrity check) has found damage that is not yet repaired.
+ * @finding overloaded (warning): The write latency is at least 80% of the [overload
+ *   target](docs/operations/overload.md).
+ * @finding store-stalls (warning): The store is stalling writes until compaction catches up.
+ * @finding held (warning): A [delayed follower](docs/operations/backup/delayed-follower.md) has a stop point, beyond
+ *   which it applies no commits. */
 static void look_at_data(const struct look *l) {
   const cJSON *s = l->status;
   const char *hold = field_text(field_object(s, "delay"), "hold");
@@ -557,6 +634,8 @@ static void copy_newer_findings(const struct look *l) {
   }
 }
 
+/* @finding files-near-limit (warning): The number of open file descriptors has reached 90% of the limit.
+ * @finding clients-near-limit (warning): The number of client connections has reached 90% of the limit. */
 void findings_of_node(struct findings *all, const cJSON *status, const struct findings_hints *hints) {
   struct look l = {.all = all,
                    .status = status,

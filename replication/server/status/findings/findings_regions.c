@@ -20,6 +20,8 @@ static const char *node_argument(const struct look *l) {
   return *l->self ? l->self : "HOST:PORT";
 }
 
+/* @finding region-differs (warning): This node's `--region` differs from its region in the membership record. It is
+ *   a note if `ack-regions` is 0. */
 static void look_at_option(const struct look *l) {
   const char *option = field_text(l->regions, "option");
   if (!*option || strcmp(option, l->region) == 0 || field_true(l->membership, "removed")) return;
@@ -34,6 +36,8 @@ static void look_at_option(const struct look *l) {
 
 /* ---- protection ---------------------------------------------------------------------------------- */
 
+/* @finding region-lost (critical): `sync` writes fail because too few [regions](docs/monitoring/health.md#regions)
+ *   are connected. It is a warning if the primary's mode is not `sync`. */
 static void add_blocked(const struct look *l) {
   const cJSON *one, *list = field_list(l->regions, "list");
   struct finding *f =
@@ -51,6 +55,8 @@ static void add_blocked(const struct look *l) {
     sentences_add(f->advice, "To continue without the region, see " GUIDE);
 }
 
+/* @finding protection-unknown (warning): etcd's record of the regions that are in sync is missing, or the primary
+ *   has not read it. It is critical if writes fail as a result. */
 static void add_unknown(const struct look *l) {
   const bool fails = field_true(l->regions, "blocked") && field_is(l->status, "mode", "sync");
   struct finding *f = findings_add(l->all, "protection-unknown", fails ? FINDING_CRITICAL : FINDING_WARNING, "",
@@ -61,6 +67,10 @@ static void add_unknown(const struct look *l) {
                            "all voters, and the primary writes the record again");
 }
 
+/* @finding protection-reduced (warning): The cluster [would not survive the loss of a
+ *   region](docs/monitoring/health.md#regions) as `ack-regions` promises.
+ * @finding region-out-of-sync (warning): The cluster has continued without a region, but the others still satisfy
+ *   `ack-regions`. */
 static void look_at_sync(const struct look *l) {
   const cJSON *one, *list = field_list(l->regions, "list");
   const bool reduced = field_is(l->regions, "protection", "reduced") &&
@@ -131,6 +141,7 @@ static bool has_voters_elsewhere(const struct look *l) {
   return false;
 }
 
+/* @finding regions-unused (note): The voters of a `sync` cluster are in several regions but `ack-regions` is 0. */
 static void look_at_setting(const struct look *l) {
   const bool sync = field_is(l->status, "mode", "sync");
   if (sync && field_number(l->membership, "ack_regions") == 0 && *l->region && has_voters_elsewhere(l)) {
@@ -161,6 +172,8 @@ static void advise_switchover(const struct look *l, struct finding *f, const cJS
   if (!f->commands.count) sentences_add(f->advice, "Run 'dabbawal switchover' with the --resp addresses of both nodes");
 }
 
+/* @finding outside-preferred-region (note): The primary is not in the region that its `--prefer-region` names. The
+ *   advice gives the switchover command that brings it back, or says why that must wait. */
 static void look_at_preferred(const struct look *l) {
   const char *preferred = field_text(l->regions, "preferred");
   const cJSON *one, *members = field_list(l->membership, "members"), *best = NULL;
