@@ -27,7 +27,7 @@ cc example.c $(pkg-config --cflags dabbawal) "$libdir/libdabbawal.a" $(pkg-confi
 rm -rf data
 # The guide's example for libdabbawal-server compiles, and that library can take the place of the other.
 if [ -e "$build/dabbawal-server.pc" ]; then
-  awk '/^```c ports.c$/ {on=1; next} /^```$/ {on=0} on' "$source/docs/guides/embedding.md" >ports.c
+  cp "$source/docs/examples/ports.c" .
   for program in ports example; do
     # shellcheck disable=SC2046
     cc -Wall -Wextra -Werror $program.c $(pkg-config --cflags --libs dabbawal-server) -Wl,-rpath,"$libdir" -o $program
@@ -42,7 +42,7 @@ if [ -e "$build/dabbawal-server.pc" ]; then
 else
   echo "skipped: this build has no libdabbawal-server"
 fi
-awk '/^```c failover.c$/ {on=1; next} /^```$/ {on=0} on' "$source/docs/guides/embedding.md" >failover.c
+cp "$source/docs/examples/failover.c" .
 # shellcheck disable=SC2046
 cc -Wall -Wextra -Werror failover.c $(pkg-config --cflags --libs dabbawal) -o failover
 # A C++ program can include the headers too.

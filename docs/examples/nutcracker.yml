@@ -1,6 +1,6 @@
 # twemproxy in front of one dabbawal-router for each shard. See docs/guides/sharding.md.
 dabbawal:
-  listen: 127.0.0.1:6379
+  listen: 127.0.0.1:6400
   redis: true
   hash: fnv1a_64
   hash_tag: "{}"

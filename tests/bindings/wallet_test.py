@@ -1,4 +1,4 @@
-"""The wallet of docs/guides/embedding.md books each payment once, however often it is killed and its payments are sent again: alone, and as a
+"""docs/examples/wallet.c books each payment once, however often it is killed and its payments are sent again: alone, and as a
 pair whose primary changes.
 
 usage: wallet_test.py SOURCE_DIR BUILD_DIR
@@ -105,12 +105,10 @@ def pair(test):
 
 
 with Processes("wallet") as test:
-    with open(f"{SOURCE}/docs/guides/embedding.md") as page:
-        program = re.search(r"^```c wallet\.c\n(.*?)^```", page.read(), re.M | re.S)[1]
-    assert program.count("\n") < 100
-    with open(f"{test.dir}/wallet.c", "w") as f:
-        f.write(program)
-    subprocess.run(["cc", "-std=c17", "-Wall", "-Wextra", "-Wconversion", "-Wshadow", "-Werror", f"{test.dir}/wallet.c",
+    program = f"{SOURCE}/docs/examples/wallet.c"
+    with open(program) as f:
+        assert len(f.readlines()) < 100
+    subprocess.run(["cc", "-std=c17", "-Wall", "-Wextra", "-Wconversion", "-Wshadow", "-Werror", program,
                     f"-I{SOURCE}/engine/include", f"-L{BUILD}", f"-Wl,-rpath,{BUILD}", "-ldabbawal", "-o", f"{test.dir}/wallet"], check=True)
     alone(test)
     pair(test)

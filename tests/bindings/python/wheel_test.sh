@@ -14,7 +14,17 @@ python=/usr/bin/python3
 strip --strip-debug -o library.so "$build/libdabbawal-server.so"
 PYTHONPATH=$source/replication/python "$python" -c 'import wheel_backend; wheel_backend.build_sdist(".")'
 DABBAWAL_PREBUILT=$dir/library.so CFLAGS="-Wall -Wextra -Werror" "$python" -m pip wheel --quiet dabbawal-*.tar.gz
-rm library.so
+
+# The guide's first shell block installs the package. tests/manual/application_guides_test.py runs the other blocks.
+mkdir unpacked
+tar -xf dabbawal-*.tar.gz -C unpacked --strip-components=1
+printf '#!/bin/sh\n' | tee unpacked/dw >unpacked/sudo # the system's packages are installed already
+chmod +x unpacked/dw unpacked/sudo
+commands=$(awk '$0 == "```sh" {on = 1; next} on && /^```/ {exit} on' "$source/docs/guides/python.md")
+(cd unpacked && HOME=$dir PATH=$dir/unpacked:/usr/bin:$PATH DABBAWAL_PREBUILT=$dir/library.so bash -e -c "$commands")
+rm -r library.so unpacked
+venv/bin/python -c 'import dabbawal; dabbawal.Engine("from-venv").close()'
+
 "$python" -m pip install --quiet --target installed dabbawal-*.whl
 export PYTHONPATH=$dir/installed
 [ -f installed/dabbawal/py.typed ]

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/guides/multi-primary.md, and tests `dabbawal link`, `merge` and `conflicts` with real daemons.
+"""Runs the commands of docs/guides/multi-primary.md and stock-and-resolvers.md, and tests `dabbawal link`, `merge` and `conflicts`.
 
 usage: links_guide_test.py SOURCE_DIR BUILD_DIR
 """
@@ -16,14 +16,15 @@ from processes import PATIENCE_S, await_
 from scenes import SOURCE, play, refusal, says
 
 GUIDE = pathlib.Path(f"{SOURCE}/docs/guides/multi-primary.md").read_text()
-TUTORIAL, SECURITY = GUIDE.split("\n## Security\n")
+TUTORIAL, PREFIXES, SECURITY = re.split(r"\n## (?:Link only some keys|Security)\n", GUIDE)
+STOCK = pathlib.Path(f"{SOURCE}/docs/guides/stock-and-resolvers.md").read_text()
 FAST = ("--durability", "os")
 
 
-def run_blocks(text, mumbai, chennai, kind="sh", **more):
+def run_blocks(text, mumbai, chennai, **more):
     """A command's output must contain the comment that follows the command."""
     env = {"MUMBAI": mumbai.address, "CHENNAI": chennai.address, "DATA": chennai.dir, **more}
-    blocks = re.findall(rf"^```{kind}\n(.*?)^```", text, re.M | re.S)
+    blocks = re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
     assert blocks
     for block in blocks:
         # Unlike the harness, `timeout` also ends the commands that the shell has started.
@@ -82,11 +83,21 @@ def the_guide_works_and_the_operator_sees_the_links(mumbai, chennai):
     assert {"prefix": "balance:", "rule": "home:mumbai", "version": 3} in listed("merge", "list", mumbai.resp)
     assert mumbai.redis.decrby("balance:asha", 1) == 299
 
-    dabbawal("link", "remove", chennai.resp, "mumbai")
-    run_blocks(TUTORIAL, mumbai, chennai, kind="text")
+    run_blocks(STOCK, mumbai, chennai)
+    await_("the stock", lambda: chennai.redis.get("stock:tea") == b"88")
+    says(dabbawal("merge", "resolvers", mumbai.resp), "highscore:", "math.max")
+
+    run_blocks(PREFIXES, mumbai, chennai)
     now = links(chennai)
     assert list(now) == ["catalogue", "orders"] and now["orders"]["prefixes"] == ["order:", "payment:"], now
     assert (now["catalogue"]["bytes_per_s"], now["catalogue"]["priority"]) == (5 << 20, "low")
+
+    for node in mumbai, chennai:
+        node.redis.execute_command("ACL", "SETUSER", "root", "on", ">root-password", "~*", "+@all")
+        node.login = "root", "root-password"
+    run_blocks(SECURITY, mumbai, chennai, DABBAWAL_USER="root", DABBAWAL_PASSWORD="root-password")
+    mumbai.set("order:1", "paid")
+    await_("the remote's order", lambda: chennai.call("GET", "order:1") == "paid")
 
 
 def stock_resolvers_and_mistakes(a, b):
@@ -180,16 +191,5 @@ def conflicts_of_any_bytes_are_listed_within_the_users_patterns(a, b):
     says(audit.read_text(), "dw.merge|set profile: hash", "dw.link|pause peer")
 
 
-def a_link_logs_in_as_the_guide_says(mumbai, chennai):
-    for node in mumbai, chennai:
-        node.start(*FAST).redis.set(f"order:{node.name}", "paid")
-        node.redis.execute_command("ACL", "SETUSER", "root", "on", ">root-password", "~*", "+@all")
-    pathlib.Path(f"{mumbai.processes.dir}/link-password").write_text("a password for the link\n")
-    (pathlib.Path(mumbai.processes.dir) / "link-password").chmod(0o600)
-    run_blocks(SECURITY, mumbai, chennai, DABBAWAL_USER="root", DABBAWAL_PASSWORD="root-password")
-    root = chennai.client(username="root", password="root-password")
-    await_("the remote's order", lambda: root.get(f"order:{mumbai.name}") == b"paid")
-
-
 play(the_guide_works_and_the_operator_sees_the_links, stock_resolvers_and_mistakes,
-     conflicts_of_any_bytes_are_listed_within_the_users_patterns, a_link_logs_in_as_the_guide_says)
+     conflicts_of_any_bytes_are_listed_within_the_users_patterns)

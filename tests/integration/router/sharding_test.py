@@ -19,7 +19,7 @@ def start_twemproxy(processes, routers):
     port, stats = free_ports(2)
     with open(f"{SOURCE}/docs/examples/nutcracker.yml") as example, open("nutcracker.yml", "w") as config:
         text = example.read()
-        for old, new in zip((6379, 6381, 6382), (port, *(r.resp for r in routers)), strict=True):
+        for old, new in zip((6400, 6381, 6382), (port, *(r.resp for r in routers)), strict=True):
             assert text.count(f"{HOST}:{old}") == 1
             text = text.replace(f"{HOST}:{old}", f"{HOST}:{new}")
         config.write(text)

@@ -47,6 +47,9 @@ class Session(Client):
         return self.last("INFO replication").split("master_replid:")[1][:32]
 
 
+TRANSFER, ADD_CREDENTIALS, GIVE_ADDRESSES = guide_blocks("sh")  # a new block needs a scene that runs it
+
+
 def run_guide(block, a, b, **variables):
     env, strict = {"A": a.address, "B": b.address, "DATA": b.dir, **variables}, []  # a pasted transfer must be safe without -e
     if "user add" in block:
@@ -119,7 +122,7 @@ def users_and_credentials(a, b):
             name, rules = user.split(" ", 1)
             login = () if name == "root" else ("root", password)
             Session(node.resp, *login).expect(f"ACL SETUSER {name} on >{password} {rules}", "+OK")
-    run_guide(guide_blocks("sh")[1], a, b)
+    run_guide(ADD_CREDENTIALS, a, b)
     allowed = pathlib.Path(f"{b.dir}/link-credentials/bank-a/remotes")
     guide_list = allowed.read_text()
     at_a, at_b, other = Session(a.resp, "app", password), Session(b.resp, "app", password), Session(a.resp, "other", password)
@@ -231,7 +234,7 @@ def the_guide_aborts_after_a_refused_prepare(a1, a2, b):
     start_sync(a1, a2)
     b.start("--mode", "async")
     for first, second in ((a1, b), (b, a1)):
-        assert run_guide(guide_blocks("sh")[0], first, second).startswith("aborted")
+        assert run_guide(TRANSFER, first, second).startswith("aborted")
         assert a1.redis.keys() == b.redis.keys() == [] and listed(a1) == listed(b) == []
 
 
@@ -245,7 +248,7 @@ def an_operator_gives_the_addresses_of_a_replaced_decider(moved, b):
         c.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {HOST}:{refusing.getsockname()[1]}", "SET k 1", txn=txn)
         at_decider.expect(f"DW.COMMIT {txn}", "+OK")
         await_("the status to name the transaction", lambda: b.status()["prepared"]["oldest_id"] == txn)
-        run_guide(guide_blocks("sh")[2], moved, b, decider=decider, options=RISK)
+        run_guide(GIVE_ADDRESSES, moved, b, decider=decider, options=RISK)
         await_nothing_listed(moved, b)
     assert c.last("GET k") == "1"
     c.expect(f"DW.DECISION {txn} {c.cluster()} {RISK}", "+committed")
@@ -279,7 +282,7 @@ def healthy_deciders_are_found(a1, a2, a3, b):
 def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     start_sync(a1, a2, a3)
     start_sync(b1, b2, b3)
-    assert run_guide(guide_blocks("sh")[0], a1, b1) == "committed\nOK\n"
+    assert run_guide(TRANSFER, a1, b1) == "committed\nOK\n"
     assert (a1.redis.get("alice"), b1.redis.get("bob")) == (b"-10", b"10")
     await_nothing_listed(a1, b1)
 
