@@ -135,7 +135,7 @@ while read -r cited; do
   elif [[ $cited == *#* ]] && ! has_heading "${cited%%#*}" "${cited#*#}"; then
     complain "$cited is cited, but the page has no such heading"
   fi
-done < <(grep -IohE '\bdocs/[A-Za-z0-9/-]+\.md(#[a-z0-9_-]+)?' -r ./*.md dw docs engine wal replication bench tests | sort -u)
+done < <(grep -IohE '\b(docs|engine|wal|replication|tests|fuzz)/[A-Za-z0-9/_-]+\.md(#[a-z0-9_-]+)?' -r ./*.md dw docs engine wal replication bench tests | sort -u)
 
 # Source files and folders that the manual cites exist.
 while read -r cited; do
@@ -148,7 +148,7 @@ while read -r page; do
 done < <(find docs -name '*.md' ! -path docs/README.md -printf '%P\n')
 
 # Relative links in documents lead to a file, and to a heading there.
-for doc in ./*.md bench/README.md $(find docs -name '*.md'); do
+for doc in ./*.md $(find docs engine wal replication bench tests fuzz -name '*.md' ! -path '*/node_modules/*' ! -path bench/report.md); do
   while read -r link; do
     file=$doc
     [ -z "${link%%#*}" ] || file=${doc%/*}/${link%%#*}
