@@ -1,5 +1,6 @@
-/* Writes changes as JSON Lines, for `dabbawal feed` and `dabbawal export`. docs/guides/export-import.md describes the
- * format. Each function appends one line with its line feed. If it fails with DW_NO_MEMORY, it has appended nothing. */
+/* Writes changes as JSON Lines, for `dabbawal feed` and `dabbawal export`. replication/cli/export/README.md describes
+ * the format. Each function appends one line with its line feed. If it fails with DW_NO_MEMORY, it has appended
+ * nothing. */
 #ifndef DW_CLI_EXPORT_CHANGE_JSON_H
 #define DW_CLI_EXPORT_CHANGE_JSON_H
 

@@ -1,4 +1,4 @@
-/* The CSV format of `dabbawal export` (RFC 4180). docs/guides/export-import.md describes the columns. */
+/* The CSV format of `dabbawal export` (RFC 4180). replication/cli/export/README.md describes the columns. */
 #include <stdio.h>
 
 #include "replication/cli/export/export_format.h"

@@ -1,4 +1,4 @@
-/* What the JSON Lines and CSV writers share. docs/guides/export-import.md describes both formats.
+/* What the JSON Lines and CSV writers share. replication/cli/export/README.md describes both formats.
  *
  * A record is a change of one of these kinds: a string, an element, a stream's group, consumer or pending entry, or the
  * DW_CHANGE_COLLECTION of a stream, which stands for the stream's state. */

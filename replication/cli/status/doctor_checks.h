@@ -1,4 +1,4 @@
-/* Diagnoses a cluster from the responses of its nodes. Does no I/O. docs/monitoring/doctor.md lists the rules.
+/* Diagnoses a cluster from the responses of its nodes. Does no I/O. docs/reference/findings.md lists the rules.
  *
  *  doctor_nodes.c         lists the nodes, including absent ones, and finds the primary
  *  doctor_checks.c        collects the health issues of each node and of the whole cluster

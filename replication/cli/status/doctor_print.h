@@ -1,4 +1,4 @@
-/* Formats a diagnosis as text or as JSON. docs/monitoring/doctor.md describes both. */
+/* Formats a diagnosis as text or as JSON. docs/reference/status.md lists the fields. */
 #ifndef DW_CLI_STATUS_DOCTOR_PRINT_H
 #define DW_CLI_STATUS_DOCTOR_PRINT_H
 

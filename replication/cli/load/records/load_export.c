@@ -1,4 +1,4 @@
-/* Loads the CSV and JSON Lines files of `dabbawal export` (docs/guides/export-import.md). See records.h.
+/* Loads the CSV and JSON Lines files of `dabbawal export` (replication/cli/export/README.md). See records.h.
  *
  * Each record becomes an item for load_value.h. The key of the latest record is in the parser's `key`. */
 #include <math.h>

@@ -3,7 +3,7 @@
  *
  * Findings include the problems of health.h, which already impair a node, and conditions that will do so soon or
  * after a failure. All checks read the JSON status, so the CLI can apply them to a node of an older release.
- * docs/reference/status.md lists the findings.
+ * docs/reference/findings.md lists the findings.
  *
  * Whatever the status contains, each text is one line of UTF-8 without control characters, and each command consists
  * only of this program's own words and quoted arguments. */
