@@ -2,7 +2,7 @@
 #include "engine/erasure/links.h"
 
 #include "engine/erasure/internal.h"
-#include "engine/merge/state.h"
+#include "engine/merge/recovery.h"
 #include "wal/base/minmax.h"
 
 #define CLOCK_TOLERANCE_MS 1000u
@@ -44,7 +44,8 @@ int erasures_export(dw_engine *e, dw_snapshot *snapshot, struct erasure_export *
   if (rc == DW_OK && set.bytes.len) rc = merge_rows_decode(&progress, slice_of_bytes(x->progress));
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
     struct erasure *r = erasure_set_at(&set, i);
-    (void)erasure_raise_peer(r, s.cluster, r->purged_ms ? ERASURE_PURGED : r->stage); /* also if it was reopened */
+    const enum erasure_stage stage = r->purged_ms ? ERASURE_PURGED : r->stage; /* also if it was reopened */
+    (void)erasure_raise_peer(r, s.cluster, recovery_holds_erasures(&s) ? ERASURE_RECEIVED : stage);
     if ((r->linked || covers_lost_link(r, &s, x, &progress)) && !is_withheld(r, x))
       rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
   }
@@ -142,7 +143,10 @@ static int open_copy(const struct import *im, const struct hash128 *id, struct c
     memcpy(r->digest, theirs->digest, sizeof r->digest);
     c->closed = false;
   }
-  const uint32_t known_peers = r->peer_count;
+  const bool was_restored = r->remote && !r->linked; /* the requester may still wait for this cluster */
+  const uint32_t known_peers = was_restored ? 0 : r->peer_count;
+  r->linked |= was_restored;
+  c->changed |= was_restored;
   for (uint32_t i = 0; i < theirs->peer_count; i++)
     if (theirs->peers[i].cluster != im->own)
       c->changed |= erasure_raise_peer(r, theirs->peers[i].cluster, theirs->peers[i].stage);

@@ -606,7 +606,7 @@ DW_API int dw_promote(dw_engine *, const dw_promote_options *);
  * disk when this returns, and dw_status.hold_reached says when the node has come to it. Its log goes on growing. A held node refuses
  * promotion and checkpoints. Any thread; waits for the batch that is being applied.
  * Errors: DW_STALE (too late: the message says what it shows), DW_INVALID (no delayed follower), DW_READ_ONLY, DW_CLOSED; DW_IO and
- * DW_NO_SPACE: the new hold was not saved; docs/reference/c-api.md says which hold is then in effect. */
+ * DW_NO_SPACE: the new hold was not saved; docs/reference/c-api/cluster.md says which hold is then in effect. */
 DW_API int dw_hold_at(dw_engine *, const dw_hold *);
 
 /* Follows `primary` ("host:port", copied) from now on; NULL: nobody, acknowledge nothing, serve what is there. A primary becomes a

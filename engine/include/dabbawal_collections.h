@@ -93,7 +93,7 @@ DW_API int dw_fields_find(dw_fields *, const void *name, size_t name_len, dw_byt
  * original count, or 0 once an erasure has removed it. The count is the number of elements that were new, or that were
  * removed. It is set after DW_OK and for a write in doubt. The LSN is 0 if there was nothing to write.
  *
- * The first element that is added upgrades the cluster to data format 3, which older releases cannot read.
+ * The first element that is added permanently upgrades the cluster to data format 3, which older releases cannot read.
  * Errors: those of dw_write and dw_batch_token, DW_INVALID (an element or the whole change is too large),
  * DW_WRONG_TYPE, and DW_UNSUPPORTED while a node does not support collections. */
 DW_API int dw_hash_put(dw_engine *, const dw_write_options *, const dw_token *, const void *key, size_t klen,

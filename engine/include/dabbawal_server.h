@@ -50,7 +50,8 @@ DW_API int dw_server_ports(dw_engine *, uint16_t *resp, uint16_t *http);
  * the value is wrong, or the setting needs a restart. */
 DW_API int dw_server_set(dw_engine *, const char *name, const char *value);
 
-/* Gets the value that a setting has now; see dw_metrics for `value`. DW_NOT_FOUND: it has none. DW_INVALID: the name.
+/* Gets the value that a setting has now; see dw_metrics for `value`. DW_NOT_FOUND: it has none. DW_INVALID: the name is
+ * unknown.
  */
 DW_API int dw_server_get(dw_engine *, const char *name, dw_value *value);
 

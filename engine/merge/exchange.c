@@ -6,7 +6,6 @@
 #include "engine/core/access.h"
 #include "engine/merge/recovery.h"
 #include "engine/merge/rules/stock.h"
-#include "engine/merge/rules/sums.h"
 #include "engine/merge/state.h"
 
 #define ORIGIN_BYTES sizeof(struct merge_origin_bytes)
@@ -74,7 +73,7 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   EACH_ROW(r, &s->progress, ROW_DROPPED)
   if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
   EACH_ROW(r, &s->progress, ROW_ERASED_STOCK)
-  if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
+  if (rc == DW_OK && s->recovery.is_needed) rc = merge_row_encode(r, &out->progress);
   EACH_ROW(r, &s->progress, ROW_FORGOTTEN)
   if (rc == DW_OK && r->holder == s->cluster) rc = merge_row_encode(r, &out->rules);
   for (size_t i = 0; rc == DW_OK && i < p.count; i++) rc = summarize_prefix(s, slice_of_bytes(p.at[i]), out);
@@ -289,33 +288,23 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   return rc ? rc : merge_key_store(m, out, &m->joined);
 }
 
-/* Returns true if the record must keep the stock that is missing from `theirs`, whose cluster has these holdings. */
-static bool needs_dropped_stock(const struct merge_record *r, const struct merge_record *theirs, struct holdings *h) {
-  uint64_t other = 0;
-  bool has_third = false;
-  if (stock_builds_on_dropped(r, theirs, held, h)) return true;
-  if (!r->sums_n || !recovery_has_erased_stock(h->rows, h->key)) return false;
-  EACH_ROW(row, h->rows, ROW_SEEN) {
-    if (row->holder == EVERY_CLUSTER || row->holder == h->current.cluster || !slice_begins(h->key, row_prefix(row)))
-      continue;
-    has_third |= other && other != row->holder;
-    other = row->holder;
-  }
-  return stock_may_build_on_erased(r, theirs, has_third, held, h);
+static bool is_erased_stock(const struct merge *m, const struct holdings *h) {
+  return recovery_has_erased_stock(h->rows, h->key) && merge_rule_of(&m->state, h->key).kind == MERGE_BOUNDED;
 }
 
-/* Stock that stays gets a step of this cluster. The source then takes it back, and the erasure reports the key. */
-static int cancel_dropped(struct merge *m, struct write_view *v, const struct merge_key *k,
-                          const struct merge_filter *source, bool *changed) {
-  struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k->key};
-  if (!needs_dropped_stock(&m->joined, &m->incoming, &seen)) {
-    *changed |= merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen);
-    return DW_OK;
+static bool remove_dropped(struct merge *m, struct holdings *own) {
+  if (m->incoming.sums_n && is_erased_stock(m, own) && !merge_record_covered(&m->incoming, held, own)) {
+    stock_remove_erased(&m->incoming, &m->record, held, own);
+    return false;
   }
-  if (!recovery_has_erased_stock(&source->rows, k->key)) return DW_OK;
-  const struct merge_writer writer = merge_writer_of(m, v);
-  *changed = true;
-  return merge_add_step(&m->joined, &writer, m->state.cluster, 0);
+  return !stock_builds_on_dropped(&m->incoming, &m->record, held, own) &&
+         merge_record_remove_dropped(&m->incoming, &m->record, held, own);
+}
+
+static bool cancel_dropped(struct merge *m, const struct merge_key *k, const struct merge_filter *source) {
+  struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k->key};
+  return !is_erased_stock(m, &seen) && !stock_builds_on_dropped(&m->joined, &m->incoming, held, &seen) &&
+         merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen);
 }
 
 /* A cluster that pulls from this one may have a version that the source has dropped and that never arrived here. */
@@ -361,11 +350,9 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   if (!record.size && merge_can_drop(&m->record, &rule)) return DW_OK; /* the key is deleted on both sides */
   hybrid_clock_observe(&m->clock, merge_record_time(&m->incoming));
   struct holdings own = {&m->state.progress, m->origin, k.key};
-  const bool keeps_all =
-      needs_dropped_stock(&m->incoming, &m->record, &own) && !merge_record_covered(&m->incoming, held, &own);
-  bool cancelled = !keeps_all && merge_record_remove_dropped(&m->incoming, &m->record, held, &own);
+  bool cancelled = remove_dropped(m, &own);
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
-  if (rc == DW_OK && source) rc = cancel_dropped(m, v, &k, source, &cancelled);
+  if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
   if (rc == DW_OK && check && (changed || cancelled) && (rc = check(arg, m, &k, &cancelled)) == DW_NOT_FOUND)
     return discard_joined(m, out);
   if (rc == DW_OK && cancelled) rc = pass_on(m, v);

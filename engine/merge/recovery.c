@@ -81,12 +81,18 @@ int recovery_note_erased_stock(struct merge *m, struct slice key, bool *changed)
   return r ? DW_OK : merge_rows_add(progress, &added);
 }
 
-static int forget_erased_stock(struct merge *m, dw_batch *out) {
+bool recovery_holds_erasures(const struct merge_state *s) {
+  return s->recovery.is_needed && erased_stock_row(&s->progress);
+}
+
+/* This cluster has now taken back each share that a later step builds on. A snapshot cancels the rest elsewhere. */
+static int settle_erased_stock(struct merge *m, struct write_view *v, dw_batch *out) {
   struct merge_rows *progress = &m->state.progress;
   struct merge_row *r = erased_stock_row(progress);
   if (!r) return DW_OK;
-  memmove(r, &progress->at[--progress->count], sizeof *r);
-  return merge_save_progress(m, out);
+  *r = (struct merge_row){.kind = ROW_SKIPPED, .origin = m->origin, .number = merge_writer_of(m, v).lsn};
+  const int rc = merge_save_settings(m, v, out); /* links read the summary again before they send such a commit */
+  return rc ? rc : merge_save_progress(m, out);
 }
 
 /* ---- waiting --------------------------------------------------------------------------------------- */
@@ -173,7 +179,7 @@ int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *wa
   *waiting = w.stock || w.other;
   if (*waiting && merge_origin_compare(s->marked, m->origin)) (void)merge_writer_of(m, v);
   if (s->recovery.is_catching_up && !w.other) merge_upkeep_settings_changed(m, write_view_lsn(v));
-  const int rc = *waiting ? DW_OK : forget_erased_stock(m, out);
+  const int rc = *waiting ? DW_OK : settle_erased_stock(m, v, out);
   return rc ? rc : put_owner(m, out, w.other ? catching_up : w.stock ? only_stock_waits : engine_cluster_id(m->engine));
 }
 

@@ -28,6 +28,8 @@ int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, con
  * another key, because only 11 bits of a hash remain of the erased name. */
 int recovery_note_erased_stock(struct merge *, struct slice key, bool *changed);
 bool recovery_has_erased_stock(const struct merge_rows *progress, struct slice key);
+/* Returns true until the other clusters can cancel that stock. They must not purge their files before then. */
+bool recovery_holds_erasures(const struct merge_state *);
 /* Records which cluster has the rights, unless that is known. */
 int recovery_note_owner(struct merge *, dw_batch *out);
 /* Ends the recovery, or makes a write for the other clusters to confirm and sets *waiting. The caller saves the mark.

@@ -67,13 +67,9 @@ int reservation_get(struct write_view *v, const uint8_t id[RESERVATION_ID_BYTES]
   return write_view_get(v, NS_RESERVATIONS, key, id_key(id, key), see, r);
 }
 
-static bool is_pending(const struct reservation *r) {
-  return !r->amount && r->left;
-}
-
 int reservation_get_for_client(struct write_view *v, const dw_token *id, struct reservation *r) {
   const int rc = reservation_get(v, id->bytes, r);
-  return rc == DW_OK && is_pending(r) ? token_fail_pending() : rc;
+  return rc == DW_OK && reservation_is_pending(r) ? token_fail_pending() : rc;
 }
 
 static int put(dw_engine *e, struct write_view *v, dw_batch *out, const struct reservation *r) {
@@ -238,7 +234,7 @@ int reservation_confirmed(dw_engine *e, const dw_token *id, dw_lsn *lsn) {
   const int rc = get_applied(e, id, &r);
   buf_free(&r.key);
   if (rc == DW_NOT_FOUND) return engine_token_look(e, id, lsn) == DW_CONFLICT ? DW_CONFLICT : rc;
-  if (rc == DW_OK && is_pending(&r)) return token_fail_pending();
+  if (rc == DW_OK && reservation_is_pending(&r)) return token_fail_pending();
   *lsn = r.ended;
   return rc || r.state == RESERVATION_CONFIRMED ? rc : DW_NOT_FOUND;
 }

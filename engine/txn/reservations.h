@@ -43,6 +43,10 @@ struct reservation {
   struct buf key;         /* the caller must free it, even after an error */
 };
 
+static inline bool reservation_is_pending(const struct reservation *r) {
+  return !r->amount && r->left;
+}
+
 /* Decodes a record, except for its id. Returns DW_UNSUPPORTED or DW_NO_MEMORY on failure. */
 int reservation_read(const char *val, size_t n, struct reservation *);
 /* If the operation stores a reservation's record, points *key at the key of its counter and returns true. */

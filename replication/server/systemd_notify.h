@@ -1,5 +1,5 @@
 /* Reports the daemon's state to its service manager by sending sd_notify(3) datagrams to $NOTIFY_SOCKET. See
- * docs/operations/deploy/install.md. The order of calls is:
+ * replication/package/README.md. The order of calls is:
  *
  *   notify_start, [notify_waiting], notify_opening, notify_ready, [notify_reloading, notify_reloaded]...,
  *   notify_stopping, notify_end

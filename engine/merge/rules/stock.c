@@ -122,20 +122,24 @@ bool stock_builds_on_dropped(const struct merge_record *r, const struct merge_re
   return false;
 }
 
-bool stock_may_build_on_erased(const struct merge_record *r, const struct merge_record *theirs, bool has_third_cluster,
-                               merge_progress_fn merged, void *arg) {
-  for (uint32_t i = 0; i < r->sums_n; i++) {
-    const uint64_t account = r->sums[i].account;
-    uint64_t dropped = 0;
-    bool has_later_step = has_third_cluster;
-    for (const struct merge_sum *s = r->sums; account > MERGE_ACCOUNT_REQUESTS && s < r->sums + r->sums_n; s++) {
-      if (s->account != account || merge_record_sum_lsn(theirs, s) >= s->lsn) continue;
-      if (s->lsn <= merged(arg, s->origin))
-        dropped += sum_amount(s);
-      else
-        has_later_step = true;
-    }
-    if (dropped && has_later_step) return true;
+static bool is_share_in_use(const struct merge_record *r, uint64_t cluster, const struct merge_record *local,
+                            merge_progress_fn merged, void *arg) {
+  for (const struct merge_sum *s = r->sums; s < r->sums + r->sums_n; s++)
+    if (s->account == cluster && s->origin.cluster == cluster &&
+        s->lsn > greatest(merge_record_sum_lsn(local, s), merged(arg, s->origin)))
+      return true;
+  return splits_share(r, cluster, merged, arg);
+}
+
+void stock_remove_erased(struct merge_record *incoming, const struct merge_record *local, merge_progress_fn merged,
+                         void *arg) {
+  for (uint32_t i = incoming->sums_n; i-- > 0;) {
+    if (i >= incoming->sums_n || is_share_in_use(incoming, incoming->sums[i].account, local, merged, arg)) continue;
+    const uint64_t account = incoming->sums[i].account;
+    uint32_t kept = 0;
+    for (const struct merge_sum *s = incoming->sums; s < incoming->sums + incoming->sums_n; s++)
+      if (s->account != account || merge_record_sum_lsn(local, s) || s->lsn > merged(arg, s->origin))
+        incoming->sums[kept++] = *s;
+    incoming->sums_n = kept;
   }
-  return false;
 }

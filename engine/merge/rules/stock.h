@@ -29,9 +29,9 @@ int stock_inherit(struct merge_record *, const struct merge_writer *, uint64_t c
 bool stock_builds_on_dropped(const struct merge_record *, const struct merge_record *theirs, merge_progress_fn merged,
                              void *arg);
 
-/* The same if a restore is known to have dropped the stock. A sum does not show whether it includes a sale, so any
- * later step on a dropped share counts. With `has_third_cluster`, such a step may also be on its way. */
-bool stock_may_build_on_erased(const struct merge_record *, const struct merge_record *theirs, bool has_third_cluster,
-                               merge_progress_fn merged, void *arg);
+/* Replaces merge_record_remove_dropped for a stock that this cluster's restore has dropped from `local`. A sum does not
+ * show whether it includes a sale, so a share stays whole if its owner has made any later step. */
+void stock_remove_erased(struct merge_record *incoming, const struct merge_record *local, merge_progress_fn merged,
+                         void *arg);
 
 #endif

@@ -108,6 +108,7 @@ static void report_token(struct replay_token *one, const struct resp_reader *rep
   if (one->known) return;
   one->is_pending = reply->kind == '$';
   one->known = reply->kind == ':' || reply->kind == '+';
+  if (one->is_extra) return;
   if (reply->kind == ':')
     printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
            (const char *)reply->text.data);
@@ -538,7 +539,8 @@ static int record_tokens(struct replay *r, bool pending) {
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
     const struct replay_token *one = &r->names->list[i];
     struct token_group *group = one->confirms ? &reservations : &writes;
-    if (!one->known) memcpy(group->at[group->count++].bytes, one->token, TOKEN_BYTES);
+    if (!one->known && (pending || !one->stays_pending))
+      memcpy(group->at[group->count++].bytes, one->token, TOKEN_BYTES);
     if (group->count == GROUP_OPS) rc = record(r, group);
   }
   if (rc == DW_OK) rc = record(r, &writes);
@@ -550,7 +552,8 @@ static void print_tokens(const struct replay_tokens *tokens) {
   for (const struct replay_token *one = tokens->list; one < tokens->list + tokens->n; one++) {
     dw_token token;
     memcpy(token.bytes, one->token, TOKEN_BYTES);
-    if (!one->known) printf("DW.REPLAYED %s%s\n", one->confirms ? "CONFIRMED " : "", prepared_id_text(&token).text);
+    if (!one->known && !one->stays_pending)
+      printf("DW.REPLAYED %s%s\n", one->confirms ? "CONFIRMED " : "", prepared_id_text(&token).text);
   }
 }
 
@@ -593,6 +596,18 @@ static bool records_tokens(const struct replay_tokens *tokens, const struct repl
   return false;
 }
 
+/* A replay adds up the writes of many tokens, so its own commits cannot be split by token again. */
+static int check_earlier_replay(const struct replay_tokens *tokens, const struct replay_options *o) {
+  for (size_t i = 0; i < tokens->n && !o->dry_run && !o->only_missing && !o->resume; i++)
+    if (tokens->list[i].stays_pending && tokens->list[i].known)
+      return dw_fail(
+          DW_CONFLICT,
+          "no key was written: this file holds an earlier replay from LSN %llu on, and a client may have retried one "
+          "of its writes since. Replay the earlier file again instead. --dry-run lists this file's keys",
+          (ull)tokens->list[i].lsn);
+  return DW_OK;
+}
+
 /* A client may have used a token since it was looked up. Once it is pending, the answer is final. */
 static int stop_retries(struct replay *r) {
   int rc = record_tokens(r, true);
@@ -606,8 +621,10 @@ static int stop_retries(struct replay *r) {
 static int make_plan(struct replay *r, struct replay_plan *plan, const char *file, const struct replay_options *o) {
   const char *address = r->erased.address;
   const bool opens_first = o->resume || (!o->dry_run && r->names->n);
-  int rc = opens_first ? replay_run_open(&r->run, address, file, records_tokens(r->names, o), o) : DW_OK;
+  int rc = check_earlier_replay(r->names, o);
+  if (rc == DW_OK && opens_first) rc = replay_run_open(&r->run, address, file, records_tokens(r->names, o), o);
   if (rc == DW_OK && records_tokens(r->names, o)) rc = stop_retries(r);
+  if (rc == DW_OK) rc = check_earlier_replay(r->names, o);
   if (rc == DW_OK) rc = replay_plan_make(plan, file, r->names, r->report.now_ms);
   if (rc || opens_first || o->dry_run || !plan->adds) return rc;
   return replay_run_open(&r->run, address, file, false, o);

@@ -141,23 +141,21 @@ static int walk_body(struct walk *w, const struct store_body *b) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* Returns the commit's idempotency token, or NULL if it has none. */
-static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
-  struct wal_op op;
-  size_t at = 0;
-  *confirms = false;
-  while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK) {
-    if (op.type != OP_PUT) continue;
-    if (op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES)
-      return op.vlen && op.val[0] != TOKEN_DONE ? NULL : op.key + 1;
-    *confirms =
-        op.key[0] == NS_RESERVATIONS && op.klen == 2 + TOKEN_BYTES && op.vlen && op.val[0] == RESERVATION_CONFIRMED;
-    if (*confirms) return op.key + 2;
-  }
-  return NULL;
+/* Returns true if the operation uses a token or confirms a reservation, or makes either of them pending. */
+static bool read_token(const struct wal_op *op, struct replay_token *t) {
+  struct reservation r = {0};
+  t->confirms = op->key[0] == NS_RESERVATIONS;
+  if (op->type != OP_PUT || !op->vlen || op->klen != 1u + t->confirms + TOKEN_BYTES) return false;
+  memcpy(t->token, op->key + 1 + t->confirms, TOKEN_BYTES);
+  t->stays_pending = op->val[0] == TOKEN_PENDING;
+  if (!t->confirms) return op->key[0] == NS_TOKENS && op->val[0] != TOKEN_REVOKED;
+  (void)reservation_read((const char *)op->val, op->vlen, &r); /* reservation_counts reports a bad record */
+  buf_free(&r.key);
+  t->stays_pending = reservation_is_pending(&r);
+  return t->stays_pending || r.state == RESERVATION_CONFIRMED;
 }
 
-static int add_name(struct replay_tokens *x, dw_lsn lsn, const uint8_t *token, bool confirms) {
+static int add_name(struct replay_tokens *x, const struct replay_token *t) {
   if (x->n == x->cap) {
     const size_t cap = x->cap ? 2 * x->cap : 256;
     struct replay_token *grown = realloc(x->list, cap * sizeof *grown);
@@ -165,10 +163,24 @@ static int add_name(struct replay_tokens *x, dw_lsn lsn, const uint8_t *token, b
     x->list = grown;
     x->cap = cap;
   }
-  struct replay_token *one = &x->list[x->n++];
-  *one = (struct replay_token){.lsn = lsn, .confirms = confirms};
-  memcpy(one->token, token, TOKEN_BYTES);
+  x->list[x->n++] = *t;
   return DW_OK;
+}
+
+/* The commits of an earlier replay have many tokens. A prepared transaction's id serves as its token. */
+static int add_names(struct replay_tokens *x, dw_lsn lsn, const struct wal_commit *c, const uint8_t *transaction) {
+  const size_t before = x->n;
+  struct replay_token t = {.lsn = lsn};
+  struct wal_op op;
+  int rc = DW_OK;
+  for (size_t at = 0; rc == DW_OK && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    t.is_extra = x->n > before;
+    if (read_token(&op, &t)) rc = add_name(x, &t);
+  }
+  if (rc || !transaction || x->n > before) return rc;
+  t = (struct replay_token){.lsn = lsn};
+  memcpy(t.token, transaction, TOKEN_BYTES);
+  return add_name(x, &t);
 }
 
 /* Sets *id if the commit applies the writes of a prepared transaction. */
@@ -184,11 +196,10 @@ static int find_transaction(struct walk *w, const struct wal_commit *c, const ui
   return DW_OK;
 }
 
-/* A prepared transaction's id serves as its token. In pass 0, collects the commit's token. In later passes, sets
- * *walked unless the new primary already has the token. */
+/* In pass 0, collects the commit's tokens. In later passes, sets
+ * *walked unless the new primary already has the first one. */
 static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
-  bool confirms;
-  const uint8_t *token = token_of(c, &confirms), *transaction = NULL;
+  const uint8_t *transaction = NULL;
   const int rc = find_transaction(w, c, &transaction);
   const bool is_shared = transaction && !treap_find(w->prepared, transaction, TOKEN_BYTES);
   *walked = w->names->whole && !is_shared;
@@ -197,10 +208,9 @@ static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, 
            "commit it there\n",
            (ull)lsn);
   if (rc || is_shared) return rc;
-  if (!token) token = transaction;
-  if (!token) return DW_OK;
-  if (!w->names->whole) return add_name(w->names, lsn, token, confirms);
-  *walked = !w->names->list[w->name++].known;
+  if (!w->names->whole) return add_names(w->names, lsn, c, transaction);
+  for (; w->name < w->names->n && w->names->list[w->name].lsn == lsn; w->name++)
+    *walked &= w->names->list[w->name].is_extra || !w->names->list[w->name].known;
   return DW_OK;
 }
 

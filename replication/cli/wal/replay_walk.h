@@ -30,9 +30,11 @@ typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_s
 struct replay_token {
   dw_lsn lsn;
   uint8_t token[TOKEN_BYTES];
-  bool confirms;   /* the token is the id of a reservation that this commit confirms */
-  bool is_pending; /* that id is pending, so the new primary does not hold the reservation */
-  bool known;      /* the new primary already has the token */
+  bool confirms;      /* the token is the id of a reservation that this commit confirms */
+  bool is_pending;    /* that id is pending, so the new primary does not hold the reservation */
+  bool is_extra;      /* it does not decide whether its commit is replayed */
+  bool stays_pending; /* an earlier replay has made it pending in this commit */
+  bool known;         /* the new primary already has the token */
 };
 struct replay_tokens {
   struct replay_token *list;

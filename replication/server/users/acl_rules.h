@@ -1,4 +1,4 @@
-/* Applies ACL SETUSER rules to a user, and formats a user as rules (docs/operations/security/users.md). A rule that
+/* Applies ACL SETUSER rules to a user, and formats a user as rules (replication/server/users/README.md). A rule that
  * cannot be enforced exactly is refused. No I/O. */
 #ifndef DW_USERS_ACL_RULES_H
 #define DW_USERS_ACL_RULES_H

@@ -8,7 +8,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import Markers, archive_flags, await_complete, await_reason, deliver, erase, erasures, pass_tolerance, pull, start_named, token
 from nodes import dabbawal, faked_clock
-from processes import await_
+from processes import await_, eventually
 from replays import diverge, relay_to
 from scenes import play, says
 
@@ -182,8 +182,7 @@ def restore_before_erasure(node, url, lsn):
 def await_stock(nodes, key, amount):
     for source in nodes * 2:
         deliver(source, *nodes)
-    stocks = [node.call("GET", key) for node in nodes]
-    assert stocks == [amount] * len(nodes), (key, stocks)
+    eventually(key, lambda: [node.call("GET", key) for node in nodes], lambda stocks: stocks == [amount] * len(nodes))
 
 
 def sell_and_restock_around_a_restore(here, there, first):
@@ -207,6 +206,7 @@ def sell_and_restock_around_a_restore(here, there, first):
     second = there if first is here else here
     pull(first, second)
     pull(second, first)
+    await_complete(here)
     for key, amount in (("stock", "5"), ("stock:both", "7"), ("stock:unshared", None)):
         await_stock([here, there], key, amount)
 
@@ -225,19 +225,45 @@ def a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has(here, there, t
     dabbawal("merge", "set", third.resp, "stock", "bounded")
     pull(third, here)
     pull(here, third)
-    here.call("INCR", "stock")
+    m = Markers()
+    unsent = f"stock:{m['name']}"
+    here.pipeline("INCR stock", ("INCR", unsent))
     await_stock([here, there, third], "stock", "1")
     lsn = archive(here)
     dabbawal("link", "pause", there.resp, here.name)
     here.call("DECR", "stock")
     deliver(here, third)
     third.stop()
+    here.call("DECR", unsent)
     restore_before_erasure(here, url, lsn)
     here.start()
     dabbawal("link", "resume", there.resp, here.name)
     deliver(here, there)
     third.start().call("INCRBY", "stock", 5)
+    for node in (here, there, third):
+        await_complete(node)
     await_stock([here, there, third], "stock", "5")
+    assert not m.find(here.dir, there.dir, third.dir)
+
+
+def a_restored_cluster_confirms_the_erasure_of_another_one(here, there):
+    m, url = Markers(), link_with_rule(here, there, "stock", "bounded")
+    there.set("gone", m["value"])
+    deliver(there, here)
+    lsn = archive(here)
+    deliver(here, there)
+    dabbawal("link", "pause", there.resp, here.name)
+    pass_tolerance()
+    erase(there, "gone")
+    await_("the erasure", lambda: erasures(here))
+    dabbawal("backup", url, "--from", here.resp)
+    here.stop().dir = "restored"
+    dabbawal("restore", url, here.dir, "--go-on", "--to-lsn", lsn)
+    here.start()
+    dabbawal("link", "resume", there.resp, here.name)
+    await_complete(there)
+    await_complete(here)
+    assert not m.find(here.dir, there.dir)
 
 
 def the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes(here, there):
@@ -299,7 +325,8 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     assert here.start().call("MGET", "stock", "other") == [None, "kept"]
 
 
-play(the_snapshot_of_a_restored_cluster_loses_no_new_stock, a_snapshot_from_a_restored_cluster_loses_no_new_stock,
+play(a_restored_cluster_confirms_the_erasure_of_another_one,
+     the_snapshot_of_a_restored_cluster_loses_no_new_stock, a_snapshot_from_a_restored_cluster_loses_no_new_stock,
      a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has, a_restore_to_an_earlier_point_passes_the_erasure_on,
      a_restore_keeps_the_sums_that_another_cluster_still_has, the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes,
      a_replay_neither_returns_a_reservation_twice_nor_keeps_it_for_ever,

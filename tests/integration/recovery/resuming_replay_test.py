@@ -1,6 +1,7 @@
 """Tests `diverged replay --resume`.   usage: resuming_replay_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import pathlib
 import re
 import shutil
 import sys
@@ -114,6 +115,37 @@ def no_retry_repeats_a_write_during_a_replay(old, new):
     assert new.call("MGET", "early", "once", "stock", "paid") == ["1", "1", "70", "1"]
 
 
+def lose_a_replay(old, new):
+    """Returns the writes, their file, and the file with their replay. The old primary is then the primary again."""
+    writes = [("DW.ONCE", token, "INCR", "paid") for token in old.start("--node-id", 1).pipeline(*["DW.TOKEN"] * 3)]
+    old.call(*writes.pop())
+    first = diverge(old.stop(), new, lambda node: node.pipeline(*writes))
+    old.stop()
+    dabbawal("diverged", "replay", first, "--to", new.resp)
+    new.stop()
+    dabbawal("promote", old.start().resp, "--force")
+    new.start(*peers(old, new), "--primary", old.listen, "--auto-rejoin")
+    old.set("rejoined", 2)
+    await_("the rejoin", lambda: new.ask("GET", "rejoined") == "2")
+    return writes, first, next(pathlib.Path(new.dir).glob("diverged/*.blocks"))
+
+
+def the_replay_of_a_lost_replay_records_all_tokens(old, new):
+    writes, _, second = lose_a_replay(old, new)
+    dabbawal("diverged", "replay", second, "--to", old.resp)
+    for retry in writes:
+        says(str(old.ask(*retry)), "DONE")
+    assert old.call("GET", "paid") == "3"
+
+
+def a_lost_replay_is_not_added_to_a_retry(old, new):
+    writes, first, second = lose_a_replay(old, new)
+    old.call(*writes[1])
+    says(dabbawal("diverged", "replay", second, "--to", old.resp, code=1), "Replay the earlier file")
+    dabbawal("diverged", "replay", first, "--to", old.resp)
+    assert old.call("GET", "paid") == "3"
+
+
 def a_feature_that_must_wait_for_a_node_loses_no_element(old, new, absent):
     file = diverge(old, new, lambda node: node.call("HINCRBY", "hash", "field", 5))
     new.call("DW.ONCE", new.call("DW.TOKEN"), "SET", "format 2", 1)
@@ -192,7 +224,8 @@ def a_replay_without_an_id_leaves_no_token_unrecorded(old, new):
         assert client.call("GET", "balance") == "5"
 
 
-play(no_retry_repeats_a_write_during_a_replay, a_feature_that_must_wait_for_a_node_loses_no_element,
+play(the_replay_of_a_lost_replay_records_all_tokens, a_lost_replay_is_not_added_to_a_retry,
+     no_retry_repeats_a_write_during_a_replay, a_feature_that_must_wait_for_a_node_loses_no_element,
      a_purge_in_between_leaves_no_transaction_half_applied, a_rejected_write_fails_the_resumed_replay,
      a_replay_without_an_id_leaves_no_token_unrecorded, a_token_recorded_by_hand_does_not_turn_a_written_value_into_an_addition,
      a_resumed_replay_writes_everything_once, an_erasure_in_between_moves_no_element, a_wrong_id_or_option_writes_nothing,

@@ -74,7 +74,7 @@ def rotation_keeps_the_chain_and_a_missing_file_shows(processes):
     node.stop()
     older = sorted(pathlib.Path("n").glob("audit.log.0*"))
     assert older[0].name != "audit.log.000001" and "the audit log starts at file" in verify(node)
-    sha = "0" * 64  # as docs/operations/security/audit.md says it
+    sha = "0" * 64  # as replication/server/audit/FORMAT.md says it
     for line in older[-1].read_text().splitlines():
         sha = hashlib.sha256((sha + line[:line.index(',"sha256":')]).encode()).hexdigest()
     assert json.loads(log_of(node).read_text().splitlines()[0])["after"] == sha

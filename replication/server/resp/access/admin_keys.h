@@ -1,5 +1,5 @@
 /* Applies a user's key patterns to the administrative commands that read or change keys, or decide how keys are
- * treated. No I/O. docs/operations/security/users.md has the rules. */
+ * treated. No I/O. replication/server/resp/access/README.md has the rules. */
 #ifndef DW_RESP_ADMIN_KEYS_H
 #define DW_RESP_ADMIN_KEYS_H
 
