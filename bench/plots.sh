@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# How cost grows with followers, value size and backlog: the plots of docs/internals/performance.md, one SVG and its table (TSV)
+# How cost grows with followers, value size and backlog: one SVG and its table (TSV)
 # each. Called by `./dw bench --plots LIST`; each plot takes one to four minutes.
 # usage: plots.sh --bin DIR --out DIR --seconds N --rounds N --plots LIST
 set -euo pipefail
-bin=build/release out=docs/internals/performance seconds=1 rounds=1 plots=followers,value,backlog
+bin=build/release out=bench/report seconds=1 rounds=1 plots=followers,value,backlog
 while [ $# -gt 1 ]; do
   printf -v "${1#--}" '%s' "$2"
   shift 2

@@ -16,7 +16,7 @@ usage: ./dw bench [options]
   --long               the sizes that the goals name: about an hour; wants a quiet machine
   --compare LIST       besides, these servers on the same workload, if installed: redis,postgres
   --follower-in DIR    for replicate and postgres: where the followers' files are; in memory, say
-  --plots LIST         none of the above: the plots of docs/internals/performance.md: followers,value,backlog; ten minutes
+  --plots LIST         none of the above: plots of how cost grows, in bench/report: followers,value,backlog; ten minutes
   --bin DIR            where the programs are (build/release)
   --out DIR            where the report goes (bench)
 
@@ -57,7 +57,7 @@ for tool in jq gnuplot; do
 done
 
 if [ -n "$plots" ]; then
-  [ "$out" != bench ] || out=docs/internals/performance
+  [ "$out" != bench ] || out=bench/report
   exec bash bench/plots.sh --bin "$bin" --out "$out" --seconds "${seconds}" --rounds "$rounds" --plots "$plots"
 fi
 
