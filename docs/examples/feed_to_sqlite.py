@@ -1,6 +1,6 @@
 """Keeps a SQLite table in step with dabbawal's change feed. It needs Python 3.10 and redis-py, and is meant to be adapted.
 
-    python3 feed_to_sqlite.py copy.db 127.0.0.1:6379 127.0.0.1:6380
+    python3 feed_to_sqlite.py copy.db 127.0.0.1:6400 127.0.0.1:6401
 
 The table `entries` has a row for each string and for each field of a hash. Other types are left out.
 

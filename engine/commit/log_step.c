@@ -290,7 +290,7 @@ static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct
 }
 
 /* How many syncs' time it is worth to have a group complete: beyond, half groups are as good
- * (docs/internals/performance.md). */
+ * (engine/PERFORMANCE.md). */
 #define WORTH_LOCAL 3u
 #define WORTH_ACKED 5u
 

@@ -25,6 +25,13 @@ int recovery_read(const struct keyspace *k, struct merge_recovery *r) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
+static struct merge_row *erased_stock_row(const struct merge_rows *progress) {
+  EACH_ROW(r, progress, ROW_ERASED_STOCK) {
+    if (r->prefix_n == sizeof r->prefix) return r;
+  }
+  return NULL;
+}
+
 /* An earlier release lets only stock wait. If it has already written since the gap, an upgrade stops nothing else. */
 void recovery_judge(dw_engine *e, struct merge_state *s) {
   struct merge_recovery *r = &s->recovery;
@@ -33,7 +40,8 @@ void recovery_judge(dw_engine *e, struct merge_state *s) {
   const dw_history history = history_get(e);
   const bool has_new_gap = history.gap_epoch && history.gap_epoch != r->passed_gap;
   const dw_lsn written_until = has_new_gap ? engine_epoch_end(e, s->marked.id) : 0;
-  const bool has_gone_on = written_until > history.gap_lsn && written_until != UINT64_MAX;
+  const bool has_gone_on =
+      written_until > history.gap_lsn && written_until != UINT64_MAX && !erased_stock_row(&s->progress);
   r->is_needed = has_new_gap || !hash128_eq(&id, &r->owner);
   r->is_catching_up = hash128_eq(&r->owner, &catching_up) || (has_new_gap && !has_gone_on);
   r->gap_lsn = has_new_gap || r->is_catching_up ? history.gap_lsn : UINT64_MAX;
@@ -54,13 +62,6 @@ int recovery_note_owner(struct merge *m, dw_batch *out) {
 }
 
 /* ---- erased stock ---------------------------------------------------------------------------------- */
-
-static struct merge_row *erased_stock_row(const struct merge_rows *progress) {
-  EACH_ROW(r, progress, ROW_ERASED_STOCK) {
-    if (r->prefix_n == sizeof r->prefix) return r;
-  }
-  return NULL;
-}
 
 static size_t bit_of(struct slice key) {
   return hash64(key.data, key.n) % (8 * (size_t)DW_MAX_PREFIX_BYTES);
@@ -179,7 +180,7 @@ int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *wa
   *waiting = w.stock || w.other;
   if (*waiting && merge_origin_compare(s->marked, m->origin)) (void)merge_writer_of(m, v);
   if (s->recovery.is_catching_up && !w.other) merge_upkeep_settings_changed(m, write_view_lsn(v));
-  const int rc = *waiting ? DW_OK : settle_erased_stock(m, v, out);
+  const int rc = w.other ? DW_OK : settle_erased_stock(m, v, out);
   return rc ? rc : put_owner(m, out, w.other ? catching_up : w.stock ? only_stock_waits : engine_cluster_id(m->engine));
 }
 

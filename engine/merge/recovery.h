@@ -24,7 +24,7 @@ int recovery_check(const struct merge *, struct slice key, const char *action);
  * refund. So the key's open reservations then lose theirs. */
 int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes
- * that in the progress, until the recovery ends. The second takes any cluster's progress. It can also return true for
+ * that in the progress, until it has caught up. The second takes any cluster's progress. It can also return true for
  * another key, because only 11 bits of a hash remain of the erased name. */
 int recovery_note_erased_stock(struct merge *, struct slice key, bool *changed);
 bool recovery_has_erased_stock(const struct merge_rows *progress, struct slice key);

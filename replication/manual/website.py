@@ -5,6 +5,7 @@ The navigation follows docs/README.md. The site loads nothing from other hosts."
 import functools
 import html
 import io
+import json
 import re
 import sys
 import tempfile
@@ -15,7 +16,7 @@ import pages
 from mkdocs.commands.build import build  # type: ignore[import]
 from mkdocs.config import load_config  # type: ignore[import]
 
-THEME = {"name": "material", "font": False, "features": ["navigation.top", "search.highlight"]}
+THEME = {"name": "material", "font": False, "features": ["navigation.top", "search.highlight", "toc.integrate"]}
 
 
 def github_anchor(heading: str, separator: str) -> str:
@@ -43,6 +44,14 @@ def is_broken(page: Path, link: str) -> bool:
     return not target.exists() or bool(url.fragment and unquote(url.fragment) not in attributes(target, "id"))
 
 
+def search_only_the_manual(site: Path) -> None:
+    """The notes next to the code would outrank the pages with the tasks."""
+    file = site / "search/search_index.json"
+    index = json.loads(file.read_bytes())
+    index["docs"] = [entry for entry in index["docs"] if not entry["location"].startswith("source/")]
+    file.write_text(json.dumps(index))
+
+
 def build_site(site: Path) -> list[str]:
     """Returns a message for each broken link."""
     with tempfile.TemporaryDirectory() as folder:
@@ -50,6 +59,7 @@ def build_site(site: Path) -> list[str]:
         extensions = ["pymdownx.superfences", {"toc": {"permalink": True, "slugify": github_anchor}}]
         build(load_config(io.StringIO("site_name: dabbawal"), docs_dir=folder, site_dir=str(site), theme=THEME,
                           nav=navigation(Path(folder)), use_directory_urls=False, markdown_extensions=extensions))
+    search_only_the_manual(site)
     return [f"{page.relative_to(site)} has a broken link to {link}"
             for page in sorted(site.rglob("*.html")) for link in sorted(attributes(page, "href|src")) if is_broken(page, link)]
 

@@ -31,4 +31,5 @@ with Processes("website") as processes:
         await_("the page", lambda: "Quick start" in browser.text("h1"))
         says(browser.text(".md-nav--primary"), "Guides", "Reference")
         await_("search results", lambda: browser.value(SEARCH) and "switchover" in browser.text(".md-search-result__list"))
+        assert not browser.text('.md-search-result__list a[href*="source/"]')
         assert not browser.errors and all(url.startswith((address, "data:")) for url in browser.requests), (browser.errors, browser.requests)

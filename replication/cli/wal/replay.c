@@ -600,11 +600,11 @@ static bool records_tokens(const struct replay_tokens *tokens, const struct repl
 static int check_earlier_replay(const struct replay_tokens *tokens, const struct replay_options *o) {
   for (size_t i = 0; i < tokens->n && !o->dry_run && !o->only_missing && !o->resume; i++)
     if (tokens->list[i].stays_pending && tokens->list[i].known)
-      return dw_fail(
-          DW_CONFLICT,
-          "no key was written: this file holds an earlier replay from LSN %llu on, and a client may have retried one "
-          "of its writes since. Replay the earlier file again instead. --dry-run lists this file's keys",
-          (ull)tokens->list[i].lsn);
+      return dw_fail(DW_CONFLICT,
+                     "no key was written: this file holds an earlier replay from LSN %llu on, and a client may have "
+                     "retried one of its writes since. Replay the earlier file again, and apply this file's other "
+                     "writes by hand; `dabbawal diverged show` lists them",
+                     (ull)tokens->list[i].lsn);
   return DW_OK;
 }
 

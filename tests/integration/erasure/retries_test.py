@@ -246,6 +246,23 @@ def a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has(here, there, t
     assert not m.find(here.dir, there.dir, third.dir)
 
 
+def a_source_that_never_pulls_does_not_keep_erased_stock(here, there, source):
+    url = link_with_rule(here, there, "stock", "bounded")
+    start_named(source)
+    dabbawal("merge", "set", source.resp, "stock", "bounded")
+    pull(here, source)
+    here.call("INCR", "stock")
+    await_stock([here, there], "stock", "1")
+    lsn = archive(here)
+    dabbawal("link", "pause", there.resp, here.name)
+    here.call("DECR", "stock")
+    restore_before_erasure(here, url, lsn)
+    here.start()
+    dabbawal("link", "resume", there.resp, here.name)
+    await_complete(here)
+    await_stock([here, there], "stock", None)
+
+
 def a_restored_cluster_confirms_the_erasure_of_another_one(here, there):
     m, url = Markers(), link_with_rule(here, there, "stock", "bounded")
     there.set("gone", m["value"])
@@ -325,7 +342,7 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     assert here.start().call("MGET", "stock", "other") == [None, "kept"]
 
 
-play(a_restored_cluster_confirms_the_erasure_of_another_one,
+play(a_restored_cluster_confirms_the_erasure_of_another_one, a_source_that_never_pulls_does_not_keep_erased_stock,
      the_snapshot_of_a_restored_cluster_loses_no_new_stock, a_snapshot_from_a_restored_cluster_loses_no_new_stock,
      a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has, a_restore_to_an_earlier_point_passes_the_erasure_on,
      a_restore_keeps_the_sums_that_another_cluster_still_has, the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes,
