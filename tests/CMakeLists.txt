@@ -362,3 +362,8 @@ foreach(row first second)
     endif()
   endforeach()
 endforeach()
+
+# Tests compile the examples as a user does. This target only gives clang-tidy their compile commands.
+file(GLOB example_sources ${PROJECT_SOURCE_DIR}/docs/examples/*.c)
+add_library(dw_examples OBJECT EXCLUDE_FROM_ALL ${example_sources})
+target_include_directories(dw_examples PRIVATE ${PROJECT_SOURCE_DIR}/engine/include)
