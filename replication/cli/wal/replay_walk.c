@@ -145,10 +145,11 @@ static int walk_body(struct walk *w, const struct store_body *b) {
 static bool read_token(const struct wal_op *op, struct replay_token *t) {
   struct reservation r = {0};
   t->confirms = op->key[0] == NS_RESERVATIONS;
-  if (op->type != OP_PUT || !op->vlen || op->klen != 1u + t->confirms + TOKEN_BYTES) return false;
+  if (op->type != OP_PUT || op->klen != 1u + t->confirms + TOKEN_BYTES) return false;
   memcpy(t->token, op->key + 1 + t->confirms, TOKEN_BYTES);
-  t->stays_pending = op->val[0] == TOKEN_PENDING;
-  if (!t->confirms) return op->key[0] == NS_TOKENS && op->val[0] != TOKEN_REVOKED;
+  const uint8_t kind = op->vlen ? op->val[0] : TOKEN_DONE;
+  t->stays_pending = kind == TOKEN_PENDING;
+  if (!t->confirms) return op->key[0] == NS_TOKENS && kind != TOKEN_REVOKED;
   (void)reservation_read((const char *)op->val, op->vlen, &r); /* reservation_counts reports a bad record */
   buf_free(&r.key);
   t->stays_pending = reservation_is_pending(&r);
