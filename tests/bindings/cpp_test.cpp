@@ -229,6 +229,7 @@ START_TEST(an_error_says_whether_the_write_is_in_doubt) {
   const dw_lsn lsn = primary.put("paid", "100");
   ck_assert(*follower.get("paid", {DW_SESSION, 0, lsn, 60000 * PATIENCE}) == "100");
   ck_assert_int_eq(thrown([&] { follower.put("paid", "200"); }), DW_READ_ONLY);
+  primary.wait(lsn, sync); /* the follower can get data just before the primary counts it as connected */
   dabbawal::feed::consumer_create(primary, "audit", {}, sync);
   proxy_mode(link, PROXY_STALL);
   dw_lsn doubt = 0;
