@@ -47,6 +47,18 @@ static uint32_t lowest_version(const struct node_file *n) {
   return n->removed ? 3 : n->lacks_epoch ? 2 : 1;
 }
 
+void node_file_update(struct node_file *to, const struct node_file *from) {
+  if (!hash128_eq(&to->cluster_id, &from->cluster_id)) to->cluster_id = from->cluster_id;
+  if (to->generation != from->generation) to->generation = from->generation;
+  to->promised_epoch = from->promised_epoch;
+  to->promised_node = from->promised_node;
+  to->own_epoch = from->own_epoch;
+  to->follows = from->follows;
+  to->removed = from->removed;
+  to->lacks_lsn = from->lacks_lsn;
+  to->lacks_epoch = from->lacks_epoch;
+}
+
 void node_file_encode(const struct node_file *n, uint8_t out[NODE_FILE_BYTES]) {
   memset(out, 0, NODE_FILE_BYTES);
   memcpy(out, node_magic, 8);

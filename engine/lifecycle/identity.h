@@ -41,6 +41,10 @@ struct node_file {
                                       that is here again its word is worth nothing. 0: nothing is lacking */
 };
 
+/* Copies the fields that change while a node is open. Threads read the others without a lock, so assigning the whole
+ * struct would be a data race. The cluster id and the generation are written only if they differ. */
+void node_file_update(struct node_file *to, const struct node_file *from);
+
 void node_file_encode(const struct node_file *, uint8_t out[NODE_FILE_BYTES]);
 /* DW_CORRUPT, or DW_UNSUPPORTED for a newer version. */
 int node_file_decode(const uint8_t *in, size_t n, struct node_file *);

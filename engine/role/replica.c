@@ -456,7 +456,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   struct epoch_list old_epochs = e->epochs;
   e->epochs = in->epochs;
   in->epochs = old_epochs;
-  e->node = in->node;
+  node_file_update(&e->node, &in->node);
   system_records_install(&e->modules, &in->records);
   e->applied = *pos;
   e->stored_time = in->time;

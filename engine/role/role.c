@@ -448,7 +448,7 @@ int role_save_node(dw_engine *e, const struct node_file *node) {
   int rc = save_node(e, node);
   if (rc) return rc;
   pthread_mutex_lock(&e->mu);
-  e->node = *node;
+  node_file_update(&e->node, node);
   pthread_mutex_unlock(&e->mu);
   return DW_OK;
 }
