@@ -69,7 +69,9 @@ int prepared_record_load(struct write_view *v, const dw_token *id, struct prepar
     if ((rc = write_view_get(v, NS_PREPARED, &key, sizeof key, see_record, state_of(v))) != DW_NOT_FOUND) return rc;
   }
   bool replayed; /* a failover has lost its commit, and an operator has repeated the writes */
+  const dw_token lasting = prepared_lasting_token(id);
   rc = token_was_replayed(v, id, &replayed);
+  if (rc == DW_OK && !replayed) rc = token_was_replayed(v, &lasting, &replayed);
   state_of(v)->record = (struct prepared_record){.state = replayed ? DW_TXN_COMMITTED : DW_TXN_UNKNOWN};
   return rc;
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/store/store.h"
+#include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
 #define VERSION 1u
@@ -125,4 +126,12 @@ int cluster_id_parse(const char *text, struct hash128 *id) {
     return dw_fail(DW_INVALID, "the decider must be a cluster id of 32 lower-case hex digits");
   for (size_t i = 0; text[i]; i++) id->b[i / 2] = (uint8_t)(id->b[i / 2] << 4 | (strchr(digits, text[i]) - digits));
   return DW_OK;
+}
+
+dw_token prepared_lasting_token(const dw_token *id) {
+  const struct hash128 hash = hash128(id->bytes, sizeof id->bytes);
+  dw_token token;
+  memcpy(token.bytes, &hash, sizeof token.bytes);
+  token_stamp(&token, token_ms(id->bytes) + DW_PREPARED_ID_MS);
+  return token;
 }

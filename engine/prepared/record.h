@@ -51,4 +51,8 @@ struct prepared_id_text {
 struct prepared_id_text prepared_id_text(const dw_token *); /* in the usual form of a UUID */
 int cluster_id_parse(const char *text, struct hash128 *);   /* DW_INVALID */
 
+/* A replay of a lost transaction records this idempotency token besides the id. However briefly the cluster keeps
+ * tokens, it keeps this one until the id is too old for a prepare. */
+dw_token prepared_lasting_token(const dw_token *id);
+
 #endif

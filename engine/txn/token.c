@@ -204,7 +204,8 @@ int token_record_replayed(struct write_view *v, const dw_token *t, bool pending,
   int rc = look(v, t, &r, NULL);
   *added = false;
   if (rc == DW_OK && (r.kind != TOKEN_PENDING || pending)) return DW_OK;
-  if (rc == DW_NOT_FOUND) rc = can_be_new(v, t);
+  /* A token that is too far ahead of this clock becomes usable later, so it needs its record too. */
+  if (rc == DW_NOT_FOUND) rc = token_ms(t->bytes) > write_view_now_ms(v) ? DW_OK : can_be_new(v, t);
   if (rc) return rc == DW_STALE ? DW_OK : rc;
   *added = true;
   if (pending) return note(v, t, TOKEN_PENDING, NULL, NULL, out);

@@ -3,7 +3,7 @@
  *
  *  pass 0  Collect the idempotency tokens (engine/txn/token_internal.h). A write whose token the new primary
  *          has already recorded or given up is skipped. So are the changes of erased keys (replay_erased.h).
- *          The other tokens become pending, so that no client can retry their writes meanwhile.
+ *          The other tokens become pending, so that no client can retry their writes meanwhile (replay_tokens.h).
  *  pass 1  Collect all keys in the file and find the last operation on each (replay_plan.h).
  *  pass 2  Apply those operations in groups: GET the current value, report the change, then SET or DEL.
  *  last    Record the tokens of the replayed writes, so that a client's retry is not applied a second time.
@@ -33,7 +33,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/prepared/record.h"
 #include "engine/role/diverged.h"
 #include "engine/store/memory/treap.h"
 #include "engine/txn/counter.h"
@@ -41,235 +40,20 @@
 #include "replication/cli/request.h"
 #include "replication/cli/wal/diverged.h"
 #include "replication/cli/wal/replay_copy.h"
-#include "replication/cli/wal/replay_erased.h"
-#include "replication/cli/wal/replay_plan.h"
-#include "replication/cli/wal/replay_report.h"
-#include "replication/cli/wal/replay_run.h"
+#include "replication/cli/wal/replay_missing.h"
+#include "replication/cli/wal/replay_tokens.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
-#include "replication/util/error_reply.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 60000u
-#define GROUP_OPS 128u
-#define TOKENS_MAX (3 * GROUP_OPS)
 #define GROUP_BYTES (16u << 20)
 
 typedef unsigned long long ull;
 
-/* A command that awaits its reply. */
-struct question {
-  enum asked {
-    ASKED_NAME,
-    ASKED_CONFIRMED,
-    ASKED_TO_CONFIRM,
-    ASKED_TIME,
-    ASKED_WAS_MISSING,
-    ASKED_WAS_FINISHED,
-    ASKED_WAS_BEGUN,
-    ASKED_PLAN,
-    ASKED_DEADLINE,
-    ASKED_VALUE,
-    ASKED_TYPE,
-    ASKED_WRITE,
-    ASKED_WRITE_THAT_MAY_FAIL,
-    ASKED_ELSE
-  } what;
-  struct group_op *op;
-};
-
-struct replay {
-  struct erased_keys erased;
-  struct replay_run run;
-  struct replay_erasures planned;
-  struct replay_report report;
-  const struct replay_plan *plan;
-  struct resp_client *client;
-  struct replay_tokens *names;
-  bool began_writing;
-  uint8_t ns; /* namespace of the selected database */
-  struct question questions[7 * GROUP_OPS + 1];
-  struct buf command;
-  struct group_op op[GROUP_OPS];
-  size_t n, answered, expected;
-  struct group_op *writing; /* the collection whose commands are being sent */
-  uint64_t finished_earlier, doubtful;
-  size_t named; /* number of tokens looked up so far */
-};
-
-/* Returns the number, or 0 if the text is not a positive integer. */
-static uint64_t positive(const uint8_t *text, size_t n) {
-  int64_t v;
-  return counter_parse((const char *)text, n, &v) && v > 0 ? (uint64_t)v : 0;
-}
-
-static void report_token(struct replay_token *one, const struct resp_reader *reply) {
-  if (one->known) return;
-  one->is_pending = reply->kind == '$';
-  one->known = reply->kind == ':' || reply->kind == '+';
-  if (one->is_extra) return;
-  if (reply->kind == ':')
-    printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
-           (const char *)reply->text.data);
-  else if (one->known)
-    printf("LSN %llu: skipped, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
-}
-
-static int take_time(struct replay *r, const struct resp_reader *reply) {
-  size_t s_n, us_n;
-  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "the primary's reply to TIME is malformed");
-  const uint8_t *s = resp_reader_element(reply, 0, &s_n), *us = resp_reader_element(reply, 1, &us_n);
-  r->report.now_ms = positive(s, s_n) * 1000 + positive(us, us_n) / 1000;
-  return DW_OK;
-}
-
-static bool is_older_release(const struct resp_reader *reply) {
-  char error[200];
-  snprintf(error, sizeof error, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
-  return error_reply_parse(error, strlen(error)).reason == REASON_UNKNOWN_COMMAND ||
-         strstr(error, "number of arguments");
-}
-
-static bool is_not_held(const struct resp_reader *reply) {
-  const int rc = error_reply_parse(reply->text.data, reply->text.len).rc;
-  return rc == DW_CONFLICT || rc == DW_NOT_FOUND;
-}
-
-/* Other errors do not depend on the element, so the replay must stop instead of leaving the element out. */
-static bool rejects_element(const struct resp_reader *reply) {
-  return resp_reader_begins(reply, "ERR ") &&
-         error_reply_parse(reply->text.data, reply->text.len).reason != REASON_NEEDS_ALL_NODES;
-}
-
-/* The erasure has also deleted what the replay had written to the key before. */
-static void report_erased(struct replay *r, struct group_op *op) {
-  if (op->erased) return;
-  op->erased = true;
-  r->report.written -= op->counted;
-  r->report.left++;
-  printf("skipped a key that has just been erased\n");
-}
-
-/* Returns true if the primary has refused the write because of erasures. */
-static bool note_refusal(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
-  const enum guard_refusal refusal = erased_keys_refusal(reply);
-  if (refusal == REFUSED_AS_ERASED) report_erased(r, op);
-  op->unfinished |= refusal == REFUSED_FOR_RECHECK;
-  return refusal != NOT_REFUSED;
-}
-
-/* The interrupted replay may have set the value that this one would add to. */
-static bool report_changed_plan(struct replay *r, const struct group_op *op) {
-  if (!op->was_begun || op->had_same_plan) return false;
-  r->doubtful++;
-  r->report.left++;
-  replay_print_key(&r->report, op);
-  printf(": cannot replay it, because the interrupted replay may have written it with a transaction that is now left "
-         "out\n");
-  return true;
-}
-
-/* An older release does not know IFEQ, and replies with an error. */
-static bool report_changed_key(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
-  const bool refused = op->seen_len && reply->kind == '-' && resp_reader_begins(reply, "ERR ");
-  if (!op->if_unchanged || (reply->kind != '_' && !refused)) return false;
-  op->done++;
-  r->report.left++;
-  r->report.contested += !r->report.options->only_missing;
-  printf("put ");
-  replay_print_key(&r->report, op);
-  if (refused)
-    printf(": skipped, the primary has refused SET with IFEQ: %.*s", (int)reply->text.len,
-           (const char *)reply->text.data);
-  else
-    printf(": skipped, another client has just changed it");
-  if (op->may_count) printf("; the file has %.*s", (int)op->vlen, (const char *)r->report.bytes.data + op->val);
-  putchar('\n');
-  return true;
-}
-
-static int take_value(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
-  replay_report_string(&r->report, op, reply->kind != '_', reply);
-  if (!op->if_unchanged || !op->there) return DW_OK;
-  op->seen = r->report.bytes.len;
-  op->seen_len = (uint32_t)reply->text.len;
-  return buf_append(&r->report.bytes, reply->text.data, reply->text.len);
-}
-
-static int on_reply(void *arg, const struct resp_reader *reply) {
-  struct replay *r = arg;
-  if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
-  const struct question *q = &r->questions[r->answered++];
-  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) &&
-      (note_refusal(r, q->op, reply) || report_changed_key(r, q->op, reply)))
-    return DW_OK;
-  if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
-    return DW_OK; /* an older release without key expiry */
-  if (reply->kind == '-' && q->what == ASKED_CONFIRMED && is_older_release(reply)) {
-    r->named++; /* replay_run_open refuses to write this file to it */
-    return DW_OK;
-  }
-  if (reply->kind == '-' && q->what == ASKED_TO_CONFIRM && is_not_held(reply)) return DW_OK;
-  if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && rejects_element(reply)) {
-    const struct lost_collection *l = q->op->collection;
-    r->report.incomplete += l && !l->skipped && !q->op->rejected;
-    r->doubtful += r->report.options->resume != NULL;
-    q->op->rejected = true;
-    q->op->done++;
-    printf("%s ", l ? value_type_name(l->type) : "counter");
-    replay_print_key(&r->report, q->op);
-    printf(": cannot replay %s%s: %.*s\n", l ? "one element" : "the sum",
-           r->report.options->resume
-               ? ", perhaps because the interrupted replay has applied it, so check before you add it"
-               : "",
-           (int)reply->text.len, (const char *)reply->text.data);
-    return DW_OK;
-  }
-  /* An erasure removes the stored replies, so the primary may only know that an earlier attempt has run the write. */
-  if (reply->kind == '-' && !resp_reader_begins(reply, q->what == ASKED_VALUE ? "WRONGTYPE" : "DONE "))
-    return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
-                   (const char *)reply->text.data);
-  if ((q->what == ASKED_VALUE || q->what == ASKED_TYPE) && (q->op->was_finished || report_changed_plan(r, q->op)))
-    return DW_OK;
-  switch (q->what) {
-  case ASKED_CONFIRMED:
-  case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;
-  case ASKED_TIME: return take_time(r, reply);
-  case ASKED_WAS_BEGUN: q->op->was_begun = reply->kind == ':'; break;
-  case ASKED_PLAN: q->op->had_same_plan = reply->kind == ':'; break;
-  case ASKED_WAS_MISSING: q->op->was_missing = reply->kind == ':'; break;
-  case ASKED_WAS_FINISHED: r->finished_earlier += q->op->was_finished = reply->kind == ':'; break;
-  case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
-  case ASKED_VALUE: return take_value(r, q->op, reply);
-  case ASKED_TYPE: replay_report_collection(&r->report, q->op, reply); break;
-  case ASKED_WRITE_THAT_MAY_FAIL:
-  case ASKED_WRITE:
-    r->report.written += !q->op->counted;
-    q->op->counted = true;
-    q->op->done++;
-    break;
-  case ASKED_TO_CONFIRM:
-  case ASKED_ELSE: break;
-  }
-  return DW_OK;
-}
-
-static int ask(struct replay *r, struct question q, size_t argc, const void *const *argv, const size_t *argl) {
-  r->questions[r->expected++] = q;
-  return cli_queue(r->client, argc, argv, argl);
-}
-
 static int ask_time(struct replay *r) {
-  return ask(r, (struct question){.what = ASKED_TIME}, 1, (const void *[]){"TIME"}, (size_t[]){4});
-}
-
-static int select_database(struct replay *r, uint8_t ns) {
-  char db[8];
-  if (ns == r->ns) return DW_OK;
-  r->ns = ns;
-  snprintf(db, sizeof db, "%d", ns == NS_USER ? 0 : ns - NS_DATABASE_1 + 1);
-  return ask(r, (struct question){.what = ASKED_ELSE}, 2, (const void *[]){"SELECT", db}, (size_t[]){6, strlen(db)});
+  return replay_ask(r, (struct question){.what = ASKED_TIME}, 1, (const void *[]){"TIME"}, (size_t[]){4});
 }
 
 static struct slice key_of(const struct replay *r, const struct group_op *op) {
@@ -302,19 +86,11 @@ static bool is_added_to(const struct group_op *op) {
   return op->adds || (op->collection && !op->collection->replaces);
 }
 
-static int ask_token(struct replay *r, dw_token token, struct question q) {
-  return ask(r, q, 2, (const void *[]){"DW.BOOKED", token.bytes}, (size_t[]){strlen("DW.BOOKED"), TOKEN_BYTES});
-}
-
-static int ask_fact(struct replay *r, enum replay_fact fact, struct question q) {
-  return ask_token(r, key_token(r, fact, q.op), q);
-}
-
 static int ask_plan(struct replay *r, struct group_op *op) {
   dw_token token;
   int rc = plan_token(r, op, &token);
-  if (rc == DW_OK) rc = ask_fact(r, KEY_BEGUN, (struct question){ASKED_WAS_BEGUN, op});
-  return rc ? rc : ask_token(r, token, (struct question){ASKED_PLAN, op});
+  if (rc == DW_OK) rc = replay_ask_fact(r, key_token(r, KEY_BEGUN, op), &op->was_begun);
+  return rc ? rc : replay_ask_fact(r, token, &op->had_same_plan);
 }
 
 /* Returns true if the key takes several commands that depend on whether it existed before the first one. */
@@ -324,18 +100,21 @@ static bool depends_on_first_look(const struct replay *r, const struct group_op 
 
 static int look(struct replay *r, struct group_op *op) {
   const void *key = r->report.bytes.data + op->key;
-  int rc = select_database(r, op->ns);
+  int rc = replay_select(r, op->ns);
   if (rc == DW_OK && r->report.options->resume)
-    rc = ask_fact(r, KEY_FINISHED, (struct question){ASKED_WAS_FINISHED, op});
+    rc = replay_ask_token(r, key_token(r, KEY_FINISHED, op), (struct question){ASKED_WAS_FINISHED, {op}});
   if (rc == DW_OK && r->report.options->resume && depends_on_first_look(r, op))
-    rc = ask_fact(r, KEY_WAS_MISSING, (struct question){ASKED_WAS_MISSING, op});
+    rc = replay_ask_fact(r, key_token(r, KEY_WAS_MISSING, op), &op->was_missing);
   if (rc == DW_OK && r->report.options->resume && is_added_to(op)) rc = ask_plan(r, op);
   if (rc == DW_OK && op->collection)
-    return ask(r, (struct question){ASKED_TYPE, op}, 2, (const void *[]){"TYPE", key}, (size_t[]){4, op->klen});
+    return replay_ask(r, (struct question){ASKED_TYPE, {op}}, 2, (const void *[]){"TYPE", key},
+                      (size_t[]){4, op->klen});
   if (rc == DW_OK)
-    rc = ask(r, (struct question){ASKED_DEADLINE, op}, 2, (const void *[]){"PEXPIRETIME", key},
-             (size_t[]){11, op->klen});
-  return rc ? rc : ask(r, (struct question){ASKED_VALUE, op}, 2, (const void *[]){"GET", key}, (size_t[]){3, op->klen});
+    rc = replay_ask(r, (struct question){ASKED_DEADLINE, {op}}, 2, (const void *[]){"PEXPIRETIME", key},
+                    (size_t[]){11, op->klen});
+  return rc ? rc
+            : replay_ask(r, (struct question){ASKED_VALUE, {op}}, 2, (const void *[]){"GET", key},
+                         (size_t[]){3, op->klen});
 }
 
 /* Sends r->command, unless an earlier attempt has run it. A continued run can get an error for a token if an erasure
@@ -350,7 +129,7 @@ static int queue_write(struct replay *r, struct group_op *op, bool may_fail, str
   if (rc == DW_OK && op->sent++ >= op->done) {
     r->began_writing = true;
     r->questions[r->expected++] = (struct question){
-        may_fail || (once && r->report.options->resume) ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, op};
+        may_fail || (once && r->report.options->resume) ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, {op}};
     rc = resp_client_queue(r->client, r->command.data, r->command.len);
   }
   r->command.len = 0;
@@ -380,28 +159,21 @@ static int write_again(struct replay *r, struct group_op *op) {
     argl[argc + 1] = op->seen_len;
     argc += op->seen_len ? 2 : 1;
   }
-  int rc = select_database(r, op->ns);
+  int rc = replay_select(r, op->ns);
   if (rc == DW_OK) rc = ask_to_write(r, op, op->adds, argc, argv, argl);
   if (rc || !increments || !op->deadline_ms || op->there) return rc;
   return ask_to_write(r, op, false, 3, (const void *[]){"PEXPIREAT", argv[1], until}, (size_t[]){9, argl[1], argl[4]});
 }
 
-static int await(struct replay *r) {
-  int rc = DW_OK;
-  while (rc == DW_OK && r->answered < r->expected) rc = resp_client_pump(r->client);
-  r->answered = r->expected = 0;
-  return rc;
-}
-
 static int send_command(void *arg, const struct lost_command *c) {
   struct replay *r = arg;
-  int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? await(r) : DW_OK;
+  int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? replay_await(r) : DW_OK;
   if (rc == DW_OK) rc = buf_append(&r->command, c->bytes.data, c->bytes.n);
   return rc ? rc : queue_write(r, r->writing, c->may_fail, c->element);
 }
 
 static int write_collection(struct replay *r, struct group_op *op) {
-  const int rc = select_database(r, op->ns);
+  const int rc = replay_select(r, op->ns);
   r->writing = op;
   const enum target_key target = op->there                         ? KEY_EXISTS
                                  : r->report.options->only_missing ? KEY_MUST_BE_SPARED
@@ -430,26 +202,6 @@ static int drop_erased(struct replay *r) {
   return DW_OK;
 }
 
-struct token_group {
-  dw_token at[TOKENS_MAX];
-  size_t count;
-  bool pending;
-  bool confirmed; /* they are reservations */
-};
-
-/* Records the tokens as used or pending, and empties the group. */
-static int record(struct replay *r, struct token_group *tokens) {
-  const void *argv[3 + TOKENS_MAX] = {"DW.REPLAYED"};
-  size_t argl[3 + TOKENS_MAX], argc = 1;
-  if (tokens->pending) argv[argc++] = "PENDING";
-  if (tokens->confirmed) argv[argc++] = "CONFIRMED";
-  for (size_t i = 0; i < argc; i++) argl[i] = strlen(argv[i]);
-  for (size_t i = 0; i < tokens->count; i++) argv[argc] = tokens->at[i].bytes, argl[argc++] = TOKEN_BYTES;
-  const int rc = tokens->count ? ask(r, (struct question){.what = ASKED_ELSE}, argc, argv, argl) : DW_OK;
-  tokens->count = 0;
-  return rc ? rc : await(r);
-}
-
 /* Writes the group, and keeps only the unfinished operations in it. */
 static int write_group(struct replay *r) {
   int rc = DW_OK;
@@ -457,7 +209,7 @@ static int write_group(struct replay *r) {
     if (op->write) rc = (op->collection ? write_collection : write_again)(r, op);
     op->all_sent = rc == DW_OK;
   }
-  if (rc || (rc = await(r))) return rc;
+  if (rc || (rc = replay_await(r))) return rc;
   const size_t n = r->n;
   r->n = 0;
   for (struct group_op *op = r->op; op < r->op + n; op++) {
@@ -484,77 +236,27 @@ static int flush(struct replay *r) {
   int rc = drop_erased(r);
   if (rc == DW_OK) rc = ask_time(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
-  if (rc == DW_OK) rc = await(r);
+  if (rc == DW_OK) rc = replay_await(r);
   struct token_group begun = {0}, finished = {0};
   for (const struct group_op *op = r->op; rc == DW_OK && r->run.id[0] && op < r->op + r->n; op++) {
     if (op->write) begun.at[begun.count++] = key_token(r, KEY_BEGUN, op);
     if (op->write && is_added_to(op)) rc = plan_token(r, op, &begun.at[begun.count++]);
     if (op->write && !op->there && depends_on_first_look(r, op))
       begun.at[begun.count++] = key_token(r, KEY_WAS_MISSING, op);
-    if (!op->was_finished && (!op->was_begun || op->had_same_plan))
+    if (!op->was_finished && !op->is_left_out && (!op->was_begun || op->had_same_plan))
       finished.at[finished.count++] = key_token(r, KEY_FINISHED, op);
   }
-  if (rc == DW_OK) rc = record(r, &begun);
+  if (rc == DW_OK) rc = replay_record(r, &begun);
   for (unsigned attempt = 0; rc == DW_OK && r->n && !r->report.options->dry_run; attempt++) {
     if (attempt && (rc = erased_keys_may_try(attempt)) == DW_OK) rc = drop_erased(r);
     if (rc == DW_OK) rc = write_group(r);
   }
-  if (rc == DW_OK) rc = record(r, &finished);
+  if (rc == DW_OK) rc = replay_record(r, &finished);
   if (rc && !r->report.options->dry_run) report_unconfirmed(r);
   r->n = 0;
   r->report.bytes.len = 0;
   r->report.caught_up = false;
   return rc;
-}
-
-/* The primary has already subtracted what it still holds. Such a confirmation is then skipped, as after a retry. */
-static int confirm_held(struct replay *r) {
-  int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
-    const void *argv[] = {"DW.CONFIRM", r->names->list[i].token};
-    if (r->names->list[i].confirms && !r->names->list[i].is_pending)
-      rc = ask(r, (struct question){.what = ASKED_TO_CONFIRM}, 2, argv, (const size_t[]){strlen(argv[0]), TOKEN_BYTES});
-    if (rc == DW_OK && r->expected == GROUP_OPS) rc = await(r);
-  }
-  return rc ? rc : await(r);
-}
-
-static int ask_names(struct replay *r) {
-  int rc = DW_OK;
-  r->named = 0;
-  for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
-    const struct replay_token *one = &r->names->list[i];
-    const void *argv[] = {"DW.BOOKED", one->token, "CONFIRMED"};
-    rc = ask(r, (struct question){.what = one->confirms ? ASKED_CONFIRMED : ASKED_NAME}, one->confirms ? 3 : 2, argv,
-             (const size_t[]){strlen(argv[0]), TOKEN_BYTES, strlen(argv[2])});
-    if (rc == DW_OK && (r->expected == GROUP_OPS || i + 1 == r->names->n)) rc = await(r);
-  }
-  r->names->whole = true;
-  return rc;
-}
-
-static int record_tokens(struct replay *r, bool pending) {
-  struct token_group writes = {.pending = pending}, reservations = {.pending = pending, .confirmed = true};
-  int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
-    const struct replay_token *one = &r->names->list[i];
-    struct token_group *group = one->confirms ? &reservations : &writes;
-    if (!one->known && (pending || !one->stays_pending))
-      memcpy(group->at[group->count++].bytes, one->token, TOKEN_BYTES);
-    if (group->count == GROUP_OPS) rc = record(r, group);
-  }
-  if (rc == DW_OK) rc = record(r, &writes);
-  return rc ? rc : record(r, &reservations);
-}
-
-static void print_tokens(const struct replay_tokens *tokens) {
-  printf("All keys were replayed, so do not run the replay again. To finish it, send these commands:\n");
-  for (const struct replay_token *one = tokens->list; one < tokens->list + tokens->n; one++) {
-    dw_token token;
-    memcpy(token.bytes, one->token, TOKEN_BYTES);
-    if (!one->known && !one->stays_pending)
-      printf("DW.REPLAYED %s%s\n", one->confirms ? "CONFIRMED " : "", prepared_id_text(&token).text);
-  }
 }
 
 static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -564,6 +266,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
   char text[COUNTER_TEXT_BYTES];
   const void *val = op->val;
   if (o->what == REPLAY_NOTHING) return DW_OK;
+  const struct replay_token *token = replay_missing_token(r, (struct slice){op->key, op->klen});
   struct group_op *g = &r->op[r->n];
   *g = (struct group_op){.type = o->what == REPLAY_ADDED ? OP_PUT : op->type,
                          .ns = op->key[0],
@@ -572,6 +275,8 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .linked = o->linked,
                          .may_count = o->may_count,
                          .is_unknown = o->is_unknown,
+                         .is_chosen = token && !token->is_left_out,
+                         .is_left_out = token && token->is_left_out,
                          .key = r->report.bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};
@@ -583,6 +288,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
     g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, number);
     val = text;
   }
+  g->is_number = !g->collection && replay_number_kind((struct slice){val, g->vlen});
   int rc = buf_append(&r->report.bytes, op->key + 1, g->klen);
   g->val = r->report.bytes.len;
   if (rc == DW_OK && g->vlen) rc = buf_append(&r->report.bytes, val, g->vlen);
@@ -590,44 +296,14 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
   return rc;
 }
 
-static bool records_tokens(const struct replay_tokens *tokens, const struct replay_options *o) {
-  for (size_t i = 0; i < tokens->n && !o->dry_run && !o->only_missing; i++)
-    if (!tokens->list[i].known) return true;
-  return false;
-}
-
-/* A replay adds up the writes of many tokens, so its own commits cannot be split by token again. */
-static int check_earlier_replay(const struct replay_tokens *tokens, const struct replay_options *o) {
-  for (size_t i = 0; i < tokens->n && !o->dry_run && !o->only_missing && !o->resume; i++)
-    if (tokens->list[i].stays_pending && tokens->list[i].known)
-      return dw_fail(DW_CONFLICT,
-                     "no key was written: this file holds an earlier replay from LSN %llu on, and a client may have "
-                     "retried one of its writes since. Replay the earlier file again, and apply this file's other "
-                     "writes by hand; `dabbawal diverged show` lists them",
-                     (ull)tokens->list[i].lsn);
-  return DW_OK;
-}
-
-/* A client may have used a token since it was looked up. Once it is pending, the answer is final. */
-static int stop_retries(struct replay *r) {
-  int rc = record_tokens(r, true);
-  if (rc == DW_OK) rc = ask_names(r);
-  if (rc == DW_OK) rc = confirm_held(r);
-  return rc ? rc : ask_names(r);
-}
-
 /* Only a plan with increments, collections or tokens needs a run. Others can be repeated, and may be in format 1. The
  * run's checks come before the first write, and the plan depends on the confirmations. */
 static int make_plan(struct replay *r, struct replay_plan *plan, const char *file, const struct replay_options *o) {
-  const char *address = r->erased.address;
-  const bool opens_first = o->resume || (!o->dry_run && r->names->n);
-  int rc = check_earlier_replay(r->names, o);
-  if (rc == DW_OK && opens_first) rc = replay_run_open(&r->run, address, file, records_tokens(r->names, o), o);
-  if (rc == DW_OK && records_tokens(r->names, o)) rc = stop_retries(r);
-  if (rc == DW_OK) rc = check_earlier_replay(r->names, o);
+  const bool opens_first = o->resume || r->names->n;
+  int rc = opens_first ? replay_tokens_begin(r, file) : DW_OK;
   if (rc == DW_OK) rc = replay_plan_make(plan, file, r->names, r->report.now_ms);
   if (rc || opens_first || o->dry_run || !plan->adds) return rc;
-  return replay_run_open(&r->run, address, file, false, o);
+  return replay_run_open(&r->run, r->erased.address, file, false, o);
 }
 
 static int write_plan(struct replay *r, const char *file, const struct replay_options *o) {
@@ -637,11 +313,11 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
   if (rc == DW_OK) rc = flush(r);
   if (o->resume) printf("%llu keys were finished before the interruption\n", (ull)r->finished_earlier);
   const bool wrote_all = rc == DW_OK;
-  if (rc == DW_OK && records_tokens(r->names, o)) rc = record_tokens(r, false);
+  if (rc == DW_OK) rc = replay_tokens_finish(r);
   if (rc && r->run.id[0])
     printf("The replay has stopped. To continue it, run the same command with --resume %s\n", r->run.id);
   else if (rc && wrote_all)
-    print_tokens(r->names);
+    replay_tokens_print(r->names);
   else if (rc && r->began_writing && r->plan->adds)
     printf("The replay has stopped. Do not run it again, because that would repeat its increments and list elements. "
            "--dry-run lists all keys; apply those that are unfinished or missing above by hand\n");
@@ -667,10 +343,10 @@ static int replay_file(const char *file, const struct replay_options *o) {
     *r = (struct replay){.plan = &x, .names = &names, .report = {.options = o, .counters = &x.counters}, .ns = NS_USER};
     x.counters = (struct replay_counters){.address = address, .file = file};
     names.erased = &r->planned;
-    rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
-    if (rc == DW_OK) rc = ask_names(r);
+    rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, replay_take_reply, r, &r->client);
+    if (rc == DW_OK) rc = replay_tokens_look_up(r);
     if (rc == DW_OK) rc = ask_time(r);
-    if (rc == DW_OK) rc = await(r);
+    if (rc == DW_OK) rc = replay_await(r);
     r->erased = (struct erased_keys){.address = address, .command = "diverged replay"};
     if (rc == DW_OK) rc = replay_find_erased(file, &r->erased, &r->planned);
     if (rc == DW_OK) rc = make_plan(r, &x, file, o);
@@ -681,6 +357,7 @@ static int replay_file(const char *file, const struct replay_options *o) {
     resp_client_close(r->client);
     buf_free(&r->report.bytes);
     buf_free(&r->command);
+    treap_unref(r->token_of_key);
     buf_free(&r->planned.known);
     buf_free(&r->planned.changes);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->report.written,

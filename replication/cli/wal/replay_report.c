@@ -19,6 +19,15 @@ void replay_print_key(const struct replay_report *r, const struct group_op *op) 
   cli_print_deadline(op->deadline_ms);
 }
 
+static bool report_left_out(struct replay_report *r, const struct group_op *op, bool exists) {
+  if (!op->is_left_out) return false;
+  r->left++;
+  replay_print_key(r, op);
+  printf(": skipped, %s exists on the primary. Clients can still retry these writes\n",
+         exists ? "the key" : "a key that was written together with it");
+  return true;
+}
+
 /* Decides on an increment and reports it. It is skipped if the current value is not an integer or would overflow. */
 static void report_increment(struct replay_report *r, struct group_op *op, bool there,
                              const struct resp_reader *reply) {
@@ -28,7 +37,7 @@ static void report_increment(struct replay_report *r, struct group_op *op, bool 
                  !there || (!reply->text_cut && counter_parse((const char *)reply->text.data, reply->text.len, &now)),
              fits = number && !__builtin_add_overflow(now, delta, &sum);
   op->write = delta && fits && !op->linked && !(op->there && r->options->only_missing);
-  op->if_unchanged = op->write && !op->there && r->options->only_missing;
+  op->if_unchanged = op->write && !op->there && r->options->only_missing && !op->is_chosen;
   r->same += !delta;
   r->left += delta && !op->write;
   r->written += op->write && r->options->dry_run;
@@ -78,7 +87,8 @@ static bool report_contested(struct replay_report *r, const struct group_op *op,
 }
 
 void replay_report_string(struct replay_report *r, struct group_op *op, bool there, const struct resp_reader *reply) {
-  op->there = there && !op->was_missing;
+  if (report_left_out(r, op, there)) return;
+  op->there = there && !op->was_missing && !op->is_chosen;
   if (deadline_passed(op->deadline_ms, r->now_ms)) {
     r->left++;
     printf("put ");
@@ -95,11 +105,11 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
   bool same = put ? reply->kind == '$' && op->deadline_ms == op->deadline_there_ms && reply->text.len == op->vlen &&
                         !reply->text_cut && memcmp(reply->text.data, val, op->vlen) == 0
                   : !there;
-  bool leave = !same && r->options->only_missing && (there || !put);
+  bool leave = !same && r->options->only_missing && (op->there || !put);
   if (!same && !leave && report_contested(r, op, reply)) return;
   const bool may_both_have_added = same && is_contested(r, op, reply);
   const bool is_counter = op->may_count && !r->options->overwrite_counters;
-  op->if_unchanged = there ? is_counter && is_number(reply) : is_counter || r->options->only_missing;
+  op->if_unchanged = op->there ? is_counter && is_number(reply) : is_counter || r->options->only_missing;
   op->write = !same && !leave;
   const char *would = leave || !r->options->dry_run ? "" : "would be ", *action = leave ? "skipped"
                                                                                   : put ? "replaced"
@@ -115,7 +125,7 @@ void replay_report_string(struct replay_report *r, struct group_op *op, bool the
            "the same amount\n");
   else if (same)
     printf(": %s\n", put ? "the primary already has this value" : "not on the primary");
-  else if (!there)
+  else if (!op->there)
     printf(": not on the primary%s\n", r->options->dry_run ? ", would be written" : "");
   else if (reply->kind == '-')
     printf(": the primary has a collection, %s%s\n", would, action);
@@ -140,7 +150,8 @@ void replay_report_collection(struct replay_report *r, struct group_op *op, cons
   uint64_t written, removed;
   lost_collection_count(l, &written, &removed);
   const bool exists = !resp_reader_begins(type, "none");
-  op->there = exists && !op->was_missing;
+  if (report_left_out(r, op, exists)) return;
+  op->there = exists && !op->was_missing && !op->is_chosen;
   const bool changes = written || (op->there && (removed || l->replaces || l->sets_expiry));
   if (deadline_passed(op->deadline_ms, r->now_ms))
     skipped = why_expired(op);

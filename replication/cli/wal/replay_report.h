@@ -20,8 +20,10 @@ struct group_op {
   bool adds;                  /* the value is an increment */
   bool linked;                /* a link may bring that increment back */
   bool may_count, is_unknown; /* see replay_outcome */
-  bool if_unchanged;          /* set the value only if the key is still missing, or still has the value `seen` */
-  size_t key, val, seen;      /* offsets in replay_report.bytes */
+  bool is_number;
+  bool is_chosen, is_left_out; /* writes with tokens change the key; see replay_missing.h */
+  bool if_unchanged;           /* set the value only if the key is still missing, or still has the value `seen` */
+  size_t key, val, seen;       /* offsets in replay_report.bytes */
   uint32_t klen, vlen, seen_len;
   bool was_missing, was_finished; /* what this run had recorded before it was interrupted */
   bool was_begun, had_same_plan;  /* the same; see plan_token */

@@ -27,7 +27,7 @@ dw_token replay_run_token(const struct replay_run *run, enum replay_fact fact, u
   return token;
 }
 
-static dw_token token_of_run(const struct replay_run *run, enum replay_fact fact) {
+dw_token replay_run_fact(const struct replay_run *run, enum replay_fact fact) {
   return replay_run_token(run, fact, 0, (struct slice){0}, (struct slice){0});
 }
 
@@ -65,7 +65,7 @@ static int look_up(const char *address, dw_token token, char *kind) {
 
 static int find_run(const struct replay_run *run, const char *address) {
   char kind;
-  const int rc = look_up(address, token_of_run(run, RUN_BEGAN), &kind);
+  const int rc = look_up(address, replay_run_fact(run, RUN_BEGAN), &kind);
   if (rc) return rc;
   if (kind == '+')
     return dw_fail(DW_STALE,
@@ -96,7 +96,7 @@ static int make_id(struct replay_run *run, const char *address, const char *file
 
 /* The write uses both commands that the run will need, so that a missing permission shows before the first key. */
 static int begin_run(const struct replay_run *run, const char *address) {
-  const dw_token began = token_of_run(run, RUN_BEGAN), probe = token_of_run(run, RUN_MAY_RECORD);
+  const dw_token began = replay_run_fact(run, RUN_BEGAN), probe = replay_run_fact(run, RUN_MAY_RECORD);
   char kind;
   return call(address, 4, (const void *[]){"DW.ONCE", began.bytes, "DW.REPLAYED", probe.bytes},
               (size_t[]){strlen("DW.ONCE"), TOKEN_BYTES, strlen("DW.REPLAYED"), TOKEN_BYTES}, &kind);

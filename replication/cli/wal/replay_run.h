@@ -18,7 +18,17 @@ struct replay_run {
 };
 
 /* What a token records. */
-enum replay_fact { RUN_BEGAN, RUN_MAY_RECORD, KEY_WAS_MISSING, ELEMENT_WRITTEN, KEY_FINISHED, KEY_BEGUN, KEY_HAD_PLAN };
+enum replay_fact {
+  RUN_BEGAN,
+  RUN_MAY_RECORD,
+  KEY_WAS_MISSING,
+  ELEMENT_WRITTEN,
+  KEY_FINISHED,
+  KEY_BEGUN,
+  KEY_HAD_PLAN,
+  KEY_WAS_CHOSEN,
+  RUN_WAS_CHECKED
+};
 
 /* Begins a run in a zeroed struct, or finds the one in options->resume. Leaves the id of a new run empty, and prints a
  * warning, if the primary is too old or denies the commands. Fails instead if the primary cannot record
@@ -27,5 +37,7 @@ int replay_run_open(struct replay_run *, const char *address, const char *file, 
                     const struct replay_options *);
 dw_token replay_run_token(const struct replay_run *, enum replay_fact, uint8_t ns, struct slice key,
                           struct slice element);
+/* The token for a fact about the whole run. */
+dw_token replay_run_fact(const struct replay_run *, enum replay_fact);
 
 #endif

@@ -24,10 +24,11 @@ typedef unsigned long long ull;
 struct walk {
   struct replay_tokens *names;
   size_t name;
-  dw_lsn shared_lsn;     /* the new primary has the commits up to here too */
-  uint64_t tag, ordinal; /* tag: the prefix of values that have a header */
-  uint64_t wall_ms;      /* of the current block */
-  struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
+  struct replay_token *token; /* the first one of this commit, or NULL */
+  dw_lsn shared_lsn;          /* the new primary has the commits up to here too */
+  uint64_t tag, ordinal;      /* tag: the prefix of values that have a header */
+  uint64_t wall_ms;           /* of the current block */
+  struct v2_keys keys;        /* the keys in the file; range deletes affect only these */
   struct buf scratch, stripped;
   struct buf staged;                   /* the operations on elements that were logged ahead of their keys */
   struct buf sums;                     /* the increments of one commit, in operation order */
@@ -83,7 +84,8 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
   if (rc == DW_OK && counts && r.amount)
     rc = w->fn(
         w->arg, w->ordinal++,
-        &(struct replay_step){.op = put, .sum = &sum, .stays_held = !treap_find(w->names->ended, op->key, op->klen)});
+        &(struct replay_step){
+            .op = put, .sum = &sum, .token = w->token, .stays_held = !treap_find(w->names->ended, op->key, op->klen)});
   buf_free(&r.key);
   buf_free(&key);
   return rc;
@@ -93,6 +95,7 @@ static int walk_change(struct walk *w, const struct change *c) {
   struct replay_step s = {.op = c->op,
                           .sum = sum_of(w, &c->op),
                           .collection = c->head.type ? c : NULL,
+                          .token = w->token,
                           .deadline_ms = c->head.deadline_ms,
                           .has_reservations = c->head.first_reserved != 0,
                           .wall_ms = w->wall_ms,
@@ -107,7 +110,7 @@ static int walk_change(struct walk *w, const struct change *c) {
   const int rc = w->fn(w->arg, w->ordinal++, &s);
   if (rc || !s.collection || !c->old_ns) return rc;
   const struct wal_op old = {.type = OP_DELETE, .key = c->old_key.data - 1, .klen = (uint32_t)c->old_key.n + 1};
-  return w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = old, .collection = c});
+  return w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = old, .collection = c, .token = w->token});
 }
 
 /* Makes the last commit of a large result or a rebuild show the elements of its parts, if the file has them all. */
@@ -179,7 +182,7 @@ static int add_names(struct replay_tokens *x, dw_lsn lsn, const struct wal_commi
     if (read_token(&op, &t)) rc = add_name(x, &t);
   }
   if (rc || !transaction || x->n > before) return rc;
-  t = (struct replay_token){.lsn = lsn};
+  t = (struct replay_token){.lsn = lsn, .is_transaction = true};
   memcpy(t.token, transaction, TOKEN_BYTES);
   return add_name(x, &t);
 }
@@ -210,8 +213,10 @@ static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, 
            (ull)lsn);
   if (rc || is_shared) return rc;
   if (!w->names->whole) return add_names(w->names, lsn, c, transaction);
-  for (; w->name < w->names->n && w->names->list[w->name].lsn == lsn; w->name++)
-    *walked &= w->names->list[w->name].is_extra || !w->names->list[w->name].known;
+  const size_t first = w->name;
+  while (w->name < w->names->n && w->names->list[w->name].lsn == lsn) w->name++;
+  w->token = w->name > first ? &w->names->list[first] : NULL;
+  *walked = !w->token || !w->token->known;
   return DW_OK;
 }
 

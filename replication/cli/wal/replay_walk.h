@@ -17,6 +17,7 @@ struct replay_step {
   struct wal_op op;                /* a string's value is without its header */
   const struct replay_sum *sum;    /* NULL if the operation sets an absolute value */
   const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
+  struct replay_token *token;      /* the first one of its commit, or NULL */
   uint64_t deadline_ms, wall_ms;
   bool linked;           /* its commit changes linked keys */
   bool hides_increments; /* its commit may have increments without a `sum` */
@@ -30,11 +31,14 @@ typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_s
 struct replay_token {
   dw_lsn lsn;
   uint8_t token[TOKEN_BYTES];
-  bool confirms;      /* the token is the id of a reservation that this commit confirms */
-  bool is_pending;    /* that id is pending, so the new primary does not hold the reservation */
-  bool is_extra;      /* it does not decide whether its commit is replayed */
-  bool stays_pending; /* an earlier replay has made it pending in this commit */
-  bool known;         /* the new primary already has the token */
+  bool confirms;               /* the token is the id of a reservation that this commit confirms */
+  bool is_transaction;         /* it is the id of a prepared transaction */
+  bool is_pending;             /* that id is pending, so the new primary does not hold the reservation */
+  bool is_extra;               /* it does not decide whether its commit is replayed */
+  bool stays_pending;          /* an earlier replay has made it pending in this commit */
+  bool known;                  /* the new primary already has the token */
+  bool is_left_out;            /* see replay_missing.h */
+  struct replay_token *parent; /* another token of the same group; NULL for the one that represents it */
 };
 struct replay_tokens {
   struct replay_token *list;

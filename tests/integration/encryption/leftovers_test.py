@@ -7,12 +7,12 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import run, tool
+from disks import can_mount, fill, small_disk, use_own_mounts
+from nodes import tool
 from processes import await_
 from scenes import play, says
 
 MARKER = "Zq7marker"
-OWN_MOUNTS = "DW_TEST_OWN_MOUNTS"
 
 
 def new_key():
@@ -70,20 +70,16 @@ def diverge(old, new, key):
 
 
 def a_diverged_file_that_waits_for_space_is_reported(old, new):
-    if OWN_MOUNTS not in os.environ:
-        print("skipped: this user cannot mount a small disk")
+    if not can_mount():
         return
-    os.makedirs(old.dir, exist_ok=True)
-    run("mount", "-t", "tmpfs", "-o", "size=128m,mode=700", "tmpfs", old.dir)
-    try:
+    with small_disk(old.dir):
         diverged = diverge(old, new, new_key())
         shutil.move(diverged, "aside")  # until the store is encrypted, so that only this file waits
         enable(new)
         await_state(old, "complete")
         old.stop()
         shutil.move("aside", diverged)
-        filler = pathlib.Path(old.dir, "filler")
-        filler.write_bytes(bytes(shutil.disk_usage(old.dir).free - (10 << 20)))
+        fill(old.dir, leave=10 << 20)
         old.start().await_log("cannot remove the data from before encryption")
         old.await_status("the wait", lambda status: status["disk"]["rewrite_lacks_bytes"] > 0)
         old.await_finding("rewrite-needs-space")
@@ -91,12 +87,8 @@ def a_diverged_file_that_waits_for_space_is_reported(old, new):
         old.await_status("the end of the wait", lambda status: status["disk"]["rewrite_lacks_bytes"] == 0)
         await_state(old, "complete")
         old.stop()
-    finally:
-        run("umount", "--lazy", old.dir)
 
 
-if OWN_MOUNTS not in os.environ and os.system("unshare --mount true") == 0:
-    os.environ[OWN_MOUNTS] = "1"
-    os.execvp("unshare", ["unshare", "--mount", sys.executable, "-B", *sys.argv])
+use_own_mounts()
 play(a_backup_keeps_the_node_converting, an_incoming_checkpoint_makes_the_node_converting_again,
      a_diverged_file_that_waits_for_space_is_reported)

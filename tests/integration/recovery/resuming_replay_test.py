@@ -146,6 +146,15 @@ def a_lost_replay_is_not_added_to_a_retry(old, new):
     assert old.call("GET", "paid") == "3"
 
 
+def a_resume_does_not_bypass_the_refusal_of_a_lost_replay(old, new):
+    writes, _, second = lose_a_replay(old, new)
+    says(dabbawal("diverged", "replay", second, "--to", old.resp, "--only-missing", code=1), "without --only-missing")
+    with relay_to(old, b"PENDING\r\n$16", lambda: old.call(*writes[1])) as address:
+        said = dabbawal("diverged", "replay", second, "--to", address, code=1)
+    says(resume(old, second, said, code=1), "Replay the earlier file")
+    assert old.call("GET", "paid") == "2"
+
+
 def a_feature_that_must_wait_for_a_node_loses_no_element(old, new, absent):
     file = diverge(old, new, lambda node: node.call("HINCRBY", "hash", "field", 5))
     new.call("DW.ONCE", new.call("DW.TOKEN"), "SET", "format 2", 1)
@@ -225,6 +234,7 @@ def a_replay_without_an_id_leaves_no_token_unrecorded(old, new):
 
 
 play(the_replay_of_a_lost_replay_records_all_tokens, a_lost_replay_is_not_added_to_a_retry,
+     a_resume_does_not_bypass_the_refusal_of_a_lost_replay,
      no_retry_repeats_a_write_during_a_replay, a_feature_that_must_wait_for_a_node_loses_no_element,
      a_purge_in_between_leaves_no_transaction_half_applied, a_rejected_write_fails_the_resumed_replay,
      a_replay_without_an_id_leaves_no_token_unrecorded, a_token_recorded_by_hand_does_not_turn_a_written_value_into_an_addition,

@@ -1,0 +1,80 @@
+/* See replay_missing.h. */
+#include "replication/cli/wal/replay_missing.h"
+
+#include <string.h>
+
+#include "engine/store/memory/treap.h"
+
+static struct replay_token *token_in(const struct replay *r, const struct treap_node *key) {
+  return &r->names->list[get_u64(key->entry->data + key->entry->klen)];
+}
+
+struct replay_token *replay_missing_token(const struct replay *r, struct slice key) {
+  const struct treap_node *found = treap_find(r->token_of_key, key.data, key.n);
+  return found ? token_in(r, found) : NULL;
+}
+
+/* Returns the token that represents the group, and shortens the path to it. */
+static struct replay_token *group_of(struct replay_token *t) {
+  for (; t->parent; t = t->parent)
+    if (t->parent->parent) t->parent = t->parent->parent;
+  return t;
+}
+
+static int join_by_key(void *arg, uint64_t ordinal, const struct replay_step *s) {
+  struct replay *r = arg;
+  uint8_t index[sizeof(uint64_t)];
+  (void)ordinal;
+  if (!s->token) return DW_OK;
+  struct replay_token *earlier = replay_missing_token(r, (struct slice){s->op.key, s->op.klen});
+  if (earlier && group_of(earlier) != group_of(s->token)) group_of(s->token)->parent = group_of(earlier);
+  put_u64(index, (uint64_t)(s->token - r->names->list));
+  return earlier ? DW_OK : treap_put(&r->token_of_key, s->op.key, s->op.klen, index, sizeof index);
+}
+
+static dw_token chosen_fact(const struct replay *r, const struct treap_entry *key) {
+  return replay_run_token(&r->run, KEY_WAS_CHOSEN, key->data[0], (struct slice){key->data + 1, key->klen - 1},
+                          (struct slice){0});
+}
+
+/* Looks up some keys from *next on, and leaves out the groups of those that exist. */
+static int look_up_keys(struct replay *r, const struct treap_node **next) {
+  struct {
+    struct replay_token *group;
+    bool exists, was_chosen;
+  } keys[GROUP_OPS] = {0};
+  size_t n = 0;
+  int rc = DW_OK;
+  for (; rc == DW_OK && *next && n < GROUP_OPS; *next = treap_after(r->token_of_key, *next), n++) {
+    const struct treap_entry *key = (*next)->entry;
+    keys[n].group = group_of(token_in(r, *next));
+    rc = replay_select(r, key->data[0]);
+    if (rc == DW_OK && r->report.options->resume) rc = replay_ask_fact(r, chosen_fact(r, key), &keys[n].was_chosen);
+    if (rc == DW_OK)
+      rc = replay_ask(r, (struct question){.what = ASKED_EXISTS, .answer = &keys[n].exists}, 2,
+                      (const void *[]){"TYPE", key->data + 1}, (size_t[]){strlen("TYPE"), key->klen - 1});
+  }
+  if (rc == DW_OK) rc = replay_await(r);
+  for (size_t i = 0; i < n; i++) keys[i].group->is_left_out |= keys[i].exists && !keys[i].was_chosen;
+  return rc;
+}
+
+static int record_chosen_keys(struct replay *r) {
+  struct token_group facts = {0};
+  int rc = DW_OK;
+  for (const struct treap_node *key = treap_first(r->token_of_key); rc == DW_OK && key;
+       key = treap_after(r->token_of_key, key)) {
+    if (!token_in(r, key)->is_left_out) facts.at[facts.count++] = chosen_fact(r, key->entry);
+    if (facts.count == GROUP_OPS) rc = replay_record(r, &facts);
+  }
+  return rc ? rc : replay_record(r, &facts);
+}
+
+int replay_missing_choose(struct replay *r, const char *file) {
+  struct replay_token *list = r->names->list;
+  int rc = replay_walk(file, r->names, join_by_key, r);
+  for (const struct treap_node *next = treap_first(r->token_of_key); rc == DW_OK && next;) rc = look_up_keys(r, &next);
+  for (size_t i = 0; i < r->names->n; i++)
+    list[i].is_left_out = list[i].is_extra ? list[i - 1].is_left_out : group_of(&list[i])->is_left_out;
+  return rc || !r->run.id[0] ? rc : record_chosen_keys(r);
+}

@@ -1,0 +1,130 @@
+"""Tests that a replay and a client's retry together apply a write once.   usage: replayed_tokens_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
+
+import os
+import re
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from disks import can_mount, fill, small_disk, use_own_mounts
+from nodes import Router, dabbawal, faked_clock
+from processes import await_
+from replays import diverge, relay_to
+from scenes import play, says
+
+FIRST_KEY = b"DW.UNLESSERASED"  # the replay sends this when it has made the tokens pending
+
+
+def with_tokens(node, commands):
+    """Each $name stands for a token."""
+    tokens = {name: node.call("DW.TOKEN") for name in re.findall(r"\$\w+", " ".join(commands))}
+    return [[tokens.get(word, word) for word in command.split()] for command in commands]
+
+
+def send(node, writes):
+    with node.connect() as client:
+        return [client.ask(*words) for words in writes]
+
+
+def lose(old, new, *commands):
+    """Returns the diverged file, and a function that retries the commands."""
+    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 999999", "RPUSH collections 1", "MSET account 100 stock 100")
+    writes = with_tokens(old, commands)
+    file = diverge(old.stop(), new, lambda node: node.pipeline(*writes))
+    old.stop()
+    return file, lambda: send(new, writes)
+
+
+def replay(file, target, *options, code=0):
+    return dabbawal("diverged", "replay", file, "--to", target, *options, code=code)
+
+
+def resume_option(said):
+    return re.search(r"--resume \S+", said)[0].split()
+
+
+def only_missing_applies_each_write_whole_or_leaves_it_to_the_retry(old, new):
+    file, retry = lose(old, new, "DW.ONCE $a INCRBY paid 5", "DW.ONCE $b RPUSH jobs 1",
+                       "MULTI", "INCR fee", "INCR credit", "DW.ONCE $c EXEC", "MULTI", "DECRBY account 30", "INCRBY credit 30", "DW.ONCE $d EXEC",
+                       "DW.RESERVE $e stock 30 3600000", "DW.CONFIRM $e",
+                       "MULTI", "INCR prepared", "DW.PREPARE $f ACCEPTRISK", "DW.COMMIT $f ACCEPTRISK", "SELECT 1", "DW.ONCE $g INCR account")
+    keys = "MGET paid prepared account credit fee stock", "LLEN jobs", "SELECT 1", "GET account"
+    says(replay(file, new.resp, "--only-missing", "--dry-run"), "4 keys would be written")
+    says(replay(file, Router(new.processes, new).start().resp, "--only-missing"), '"fee": skipped, a key that was written together')
+    assert new.pipeline(*keys) == [["5", "1", "100", None, None, "100"], 1, "OK", "1"]
+    retry()
+    assert new.pipeline(*keys) == [["5", "1", "70", "31", "1", "70"], 1, "OK", "1"]
+
+
+def only_missing_keeps_its_choice_when_a_client_creates_the_keys(old, new):
+    file, retry = lose(old, new, "DW.ONCE $a INCRBY paid 5", "DW.ONCE $b RPUSH jobs 1", "DW.ONCE $c SET number 7")
+    with relay_to(new, FIRST_KEY, new.kill) as address:
+        said = replay(file, address, "--only-missing", code=1)
+    new.start().pipeline("INCR paid", "RPUSH jobs 2", "SET number 1")
+    assert all("TIMEOUT" in str(reply) for reply in retry())
+    says(replay(file, new.resp, "--only-missing", *resume_option(said)), "the file has 7", "1 counters were skipped")
+    assert all("DONE" in str(reply) for reply in retry())
+    assert new.pipeline("MGET paid number", "LLEN jobs") == [["6", "1"], 2]
+
+
+EACH_KIND = ("DW.ONCE $a INCRBY paid 5", "DW.RESERVE $b stock 30 3600000", "DW.CONFIRM $b",
+             "MULTI", "INCR prepared", "DW.PREPARE $c ACCEPTRISK", "DW.COMMIT $c ACCEPTRISK")
+
+
+def assert_each_kind_once(node):
+    values = node.call("MGET", "paid", "stock", "prepared")
+    assert values == ["5", "70", "1"], values
+
+
+def a_primary_whose_clock_is_behind_records_the_tokens(old, new):
+    old.start("--node-id", 1).pipeline("SET upgrade 1 EX 999999", "SET stock 100")
+    writes = []
+
+    def write_later(node):
+        node.stop().env = faked_clock(FAKETIME="+3h")
+        writes.extend(with_tokens(node.start(), EACH_KIND))
+        node.pipeline(*writes)
+
+    replay(diverge(old.stop(), new, write_later), new.resp)
+    new.stop().env = old.env
+    send(new.start(), writes)
+    assert_each_kind_once(new)
+
+
+def a_transaction_outlasts_the_retention_of_tokens(old, new):
+    file, retry = lose(old, new, *EACH_KIND)
+    replay(file, new.resp)
+    newest = new.call("DW.TOKEN")
+    new.call("DW.ONCE", newest, "SET", "newest", 1)
+    new.stop().env = faked_clock(FAKETIME="+10m")
+    new.start(*new.flags, "--token-retain", "1m")
+    await_("the removal of the tokens", lambda: new.set("tick", 1) and not isinstance(new.ask("DW.BOOKED", newest), int))
+    retry()
+    assert_each_kind_once(new)
+
+
+def a_full_disk_keeps_the_tokens_pending(old, new):
+    if not can_mount():
+        return
+    with small_disk(new.dir):
+        file, retry = lose(old, new, *EACH_KIND)
+
+        def use_all_space():
+            fill(new.dir)
+            await_("a refused write", lambda: new.ask("SET", "large", os.urandom(1 << 20)) != "OK" and new.ask("SET", "small", 1) != "OK")
+
+        with relay_to(new, FIRST_KEY, use_all_space) as address:
+            said = replay(file, address, code=None)
+        says(said, "To continue it")
+        os.unlink(f"{new.dir}/filler")
+        await_("free space", lambda: new.ask("SET", "small", 1) == "OK")
+        says(str(retry()[0]), "TIMEOUT")
+        replay(file, new.resp, *resume_option(said))
+        retry()
+        assert_each_kind_once(new)
+        new.stop()
+
+
+use_own_mounts()
+play(only_missing_applies_each_write_whole_or_leaves_it_to_the_retry, only_missing_keeps_its_choice_when_a_client_creates_the_keys,
+     a_primary_whose_clock_is_behind_records_the_tokens, a_transaction_outlasts_the_retention_of_tokens, a_full_disk_keeps_the_tokens_pending)
