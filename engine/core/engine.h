@@ -91,7 +91,8 @@ int engine_format_ahead(dw_engine *, bool may_wait);
 /* dw_outcome for who can't wait, as without threads: `fn` gets what that returns, with DW_NOT_FOUND the LSN with which the token was given
  * up. Any code but DW_OK: `fn` is not called. */
 int engine_outcome_async(dw_engine *, const dw_write_options *, const dw_token *, dw_commit_fn fn, void *arg);
-/* What this node's store has of a write with this token: DW_OK and its LSN, DW_NOT_FOUND, DW_CONFLICT (it was given up), DW_STALE (too old). */
+/* What this node's store has of a write with this token: DW_OK and its LSN, DW_NOT_FOUND, DW_CONFLICT (it was given up), DW_STALE (too old),
+ * DW_TIMEOUT (a replay has made it pending). */
 int engine_token_look(dw_engine *, const dw_token *, dw_lsn *lsn);
 /* Who reads what, and who holds the step up; where it is done, nobody. Never blocks on disk or network. */
 void engine_upgrade_look(dw_engine *, struct upgrade_decision *);

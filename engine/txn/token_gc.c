@@ -135,7 +135,7 @@ int engine_token_look(dw_engine *e, const dw_token *t, dw_lsn *lsn) {
                 : rc;
   }
   store_ref_put(ref);
-  if (rc == DW_OK && r.kind == TOKEN_PENDING) rc = DW_NOT_FOUND;
+  if (rc == DW_OK && r.kind == TOKEN_PENDING) rc = token_fail_pending();
   *lsn = rc == DW_OK ? r.lsn : 0;
   return rc == DW_OK && r.kind == TOKEN_REVOKED
              ? dw_fail(DW_CONFLICT, "the idempotency token was revoked by dw_outcome, so no write with it can succeed")

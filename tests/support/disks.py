@@ -38,6 +38,6 @@ def small_disk(path):
 def fill(path, leave=0):
     """Returns the file that takes the space."""
     filler = pathlib.Path(path, "filler")
-    with contextlib.suppress(OSError):  # a running node may take some of the space first
-        filler.write_bytes(bytes(shutil.disk_usage(path).free - leave))
+    with contextlib.suppress(OSError), filler.open("ab") as file:  # a running node may take some of the space first
+        file.write(bytes(shutil.disk_usage(path).free - leave))
     return filler

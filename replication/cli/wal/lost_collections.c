@@ -26,6 +26,7 @@ enum fate {
   FATE_PUT,   /* also an element that was pushed to the right */
   FATE_DELETED,
   FATE_INCREMENTED, /* a field that increments created, so its value is their sum */
+  FATE_SUM_ENDED,   /* the same, but its later values include a write that the replay leaves out */
   FATE_PUSHED_LEFT,
   FATE_NEW_ID /* an entry whose ID was generated */
 };
@@ -99,7 +100,8 @@ static int put_field(struct lost_collection *l, const struct change *c, const st
   } else if (m->operation == DID_HINCRBY || m->operation == DID_HINCRBYFLOAT || m->operation == DID_ZINCR) {
     fate = old ? fate_of(old) : m->count > m->previous_count ? FATE_INCREMENTED : FATE_KNOWN;
     if (fate == FATE_DELETED) fate = FATE_PUT;
-    if (fate == FATE_KNOWN) skip(l, c);
+    if (fate == FATE_KNOWN || fate == FATE_SUM_ENDED) skip(l, c);
+    if (fate == FATE_SUM_ENDED) return DW_OK;
   }
   return track(&l->elements, e->field, fate, e->value);
 }
@@ -127,6 +129,29 @@ static int add_named(struct lost_collection *l, const struct change *c, uint64_t
   const bool groups = l->type == VALUE_STREAM && (c->replaces ? stream_group_count(m) > 0 : m->operation >= DID_XSETID);
   if (removed > found || groups) skip(l, c);
   return rc;
+}
+
+/* A pop may have taken another element on the new primary, so only removals by name count. */
+int lost_collection_follow(struct lost_collection *l, const struct change *c, bool is_done) {
+  const enum collection_operation did = c->metadata.operation;
+  const bool removes = is_done && (did == DID_HDEL || did == DID_SREM || did == DID_ZREM);
+  struct changed_element e;
+  uint64_t found = 0;
+  int rc = DW_OK;
+  if (l->type != c->metadata.type) return DW_OK;
+  if (is_done && (did == DID_EXPIRE || did == DID_PERSIST)) l->deadline_ms = c->metadata.deadline_ms;
+  if (l->type != VALUE_HASH && l->type != VALUE_SET && l->type != VALUE_ZSET) return DW_OK;
+  for (struct element_cursor at = {0}; rc == DW_OK && change_next_element(c, &at, &e);) {
+    const struct treap_node *old = treap_find(l->elements, e.field.data, e.field.n);
+    if (!old || e.state == ELEMENT_UNCHANGED) continue;
+    if (e.state == ELEMENT_DELETED && removes)
+      rc = remove_element(l, e.field, &found);
+    else if (fate_of(old) == FATE_INCREMENTED)
+      rc = track(&l->elements, e.field, FATE_SUM_ENDED, value_of(old));
+    else if (is_done && e.state == ELEMENT_PUT && (fate_of(old) == FATE_PUT || fate_of(old) == FATE_DELETED))
+      rc = track(&l->elements, e.field, FATE_PUT, e.value);
+  }
+  return rc == DW_OK && removes && c->whole ? remove_absent(l, c, &found) : rc;
 }
 
 /* ---- lists ----------------------------------------------------------------------------------------- */
@@ -285,6 +310,7 @@ int lost_collections_add(struct lost_collections *all, const struct change *c, u
 /* ---- commands -------------------------------------------------------------------------------------- */
 
 static enum fate written_fate(const struct lost_collection *l, const struct treap_node *n) {
+  if (fate_of(n) == FATE_SUM_ENDED) return FATE_INCREMENTED;
   return l->replaces && fate_of(n) == FATE_KNOWN ? FATE_PUT : fate_of(n);
 }
 
@@ -362,6 +388,7 @@ static void write_field(struct writer *w, uint8_t type, enum fate fate, struct s
   load_command_add(&w->out, field);
   if (fate != FATE_DELETED && type == VALUE_HASH) load_command_add(&w->out, value);
   if (fate == FATE_INCREMENTED) finish_element(w, field, true);
+  w->command.if_new = if_new;
   if (if_new) finish(w);
 }
 

@@ -30,6 +30,9 @@ void lost_collections_free(struct lost_collections *);
 /* Adds a CHANGE_COLLECTION that was logged at wall_ms. Sets *renamed if it is a rename that can be repeated; the caller
  * then treats the old key as deleted. */
 int lost_collections_add(struct lost_collections *, const struct change *, uint64_t wall_ms, bool *renamed);
+/* Takes a CHANGE_COLLECTION that is not replayed, so that no sum includes it. If the new primary has made it too
+ * (`is_done`), it also updates the fields that earlier changes set or remove, so that those do not undo it. */
+int lost_collection_follow(struct lost_collection *, const struct change *, bool is_done);
 int lost_collections_forget(struct lost_collections *, struct slice key); /* the key was deleted or overwritten */
 struct lost_collection *lost_collections_find(const struct lost_collections *, struct slice key); /* or NULL */
 
@@ -38,6 +41,7 @@ void lost_collection_count(const struct lost_collection *, uint64_t *written, ui
 struct lost_command {
   struct slice bytes;
   bool may_fail;        /* the collection's current contents can make it fail, as with an increment */
+  bool if_new;          /* it returns 0 if the element exists, and leaves that alone */
   struct slice element; /* if `data` is not NULL, a second run would add this element or increment again */
 };
 typedef int (*lost_command_fn)(void *arg, const struct lost_command *);

@@ -119,7 +119,7 @@ static int look(struct replay *r, struct group_op *op) {
 
 /* Sends r->command, unless an earlier attempt has run it. A continued run can get an error for a token if an erasure
  * has changed the write since its first attempt. */
-static int queue_write(struct replay *r, struct group_op *op, bool may_fail, struct slice element) {
+static int queue_write(struct replay *r, struct group_op *op, enum asked what, struct slice element) {
   const bool once = element.data && r->run.id[0];
   int rc = erased_keys_guard(&r->erased, &r->command, 0);
   if (rc == DW_OK && once) {
@@ -128,8 +128,8 @@ static int queue_write(struct replay *r, struct group_op *op, bool may_fail, str
   }
   if (rc == DW_OK && op->sent++ >= op->done) {
     r->began_writing = true;
-    r->questions[r->expected++] = (struct question){
-        may_fail || (once && r->report.options->resume) ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, {op}};
+    r->questions[r->expected++] =
+        (struct question){once && r->report.options->resume ? ASKED_WRITE_THAT_MAY_FAIL : what, {op}};
     rc = resp_client_queue(r->client, r->command.data, r->command.len);
   }
   r->command.len = 0;
@@ -139,7 +139,7 @@ static int queue_write(struct replay *r, struct group_op *op, bool may_fail, str
 static int ask_to_write(struct replay *r, struct group_op *op, bool once, size_t argc, const void *const *argv,
                         const size_t *argl) {
   const int rc = resp_command_append(&r->command, argc, argv, argl);
-  return rc ? rc : queue_write(r, op, false, once ? key_of(r, op) : (struct slice){0});
+  return rc ? rc : queue_write(r, op, ASKED_WRITE, once ? key_of(r, op) : (struct slice){0});
 }
 
 /* An existing counter keeps its own expiry time. */
@@ -169,7 +169,8 @@ static int send_command(void *arg, const struct lost_command *c) {
   struct replay *r = arg;
   int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? replay_await(r) : DW_OK;
   if (rc == DW_OK) rc = buf_append(&r->command, c->bytes.data, c->bytes.n);
-  return rc ? rc : queue_write(r, r->writing, c->may_fail, c->element);
+  const enum asked what = c->may_fail ? ASKED_WRITE_THAT_MAY_FAIL : c->if_new ? ASKED_WRITE_IF_NEW : ASKED_WRITE;
+  return rc ? rc : queue_write(r, r->writing, what, c->element);
 }
 
 static int write_collection(struct replay *r, struct group_op *op) {
@@ -277,6 +278,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .is_unknown = o->is_unknown,
                          .is_chosen = token && !token->is_left_out,
                          .is_left_out = token && token->is_left_out,
+                         .stays_pending = token && token->is_pending,
                          .key = r->report.bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};

@@ -21,15 +21,42 @@ static struct replay_token *group_of(struct replay_token *t) {
   return t;
 }
 
-static int join_by_key(void *arg, uint64_t ordinal, const struct replay_step *s) {
-  struct replay *r = arg;
+/* The keys of one commit. */
+struct commit_keys {
+  struct replay *replay;
+  dw_lsn lsn;
+  struct replay_token *token; /* its own, or that of one of its keys, or NULL */
+  struct treap_node *keys;
+};
+
+static int join_group(struct replay *r, struct replay_token *token, const struct treap_entry *key) {
   uint8_t index[sizeof(uint64_t)];
+  struct replay_token *earlier = replay_missing_token(r, (struct slice){key->data, key->klen});
+  if (earlier && group_of(earlier) != group_of(token)) group_of(token)->parent = group_of(earlier);
+  put_u64(index, (uint64_t)(token - r->names->list));
+  return earlier ? DW_OK : treap_put(&r->token_of_key, key->data, key->klen, index, sizeof index);
+}
+
+static int end_commit(struct commit_keys *c) {
+  int rc = DW_OK;
+  for (const struct treap_node *key = treap_first(c->keys); rc == DW_OK && c->token && key;
+       key = treap_after(c->keys, key))
+    rc = join_group(c->replay, c->token, key->entry);
+  treap_unref(c->keys);
+  *c = (struct commit_keys){.replay = c->replay};
+  return rc;
+}
+
+/* A commit without a token joins a group too, because it may move the group's data to another key. */
+static int note_key(void *arg, uint64_t ordinal, const struct replay_step *s) {
+  struct commit_keys *c = arg;
   (void)ordinal;
-  if (!s->token) return DW_OK;
-  struct replay_token *earlier = replay_missing_token(r, (struct slice){s->op.key, s->op.klen});
-  if (earlier && group_of(earlier) != group_of(s->token)) group_of(s->token)->parent = group_of(earlier);
-  put_u64(index, (uint64_t)(s->token - r->names->list));
-  return earlier ? DW_OK : treap_put(&r->token_of_key, s->op.key, s->op.klen, index, sizeof index);
+  const int rc = s->lsn == c->lsn ? DW_OK : end_commit(c);
+  if (rc || (s->token && s->token->known)) return rc;
+  c->lsn = s->lsn;
+  if (!c->token)
+    c->token = s->token ? s->token : replay_missing_token(c->replay, (struct slice){s->op.key, s->op.klen});
+  return treap_put(&c->keys, s->op.key, s->op.klen, "", 0);
 }
 
 static dw_token chosen_fact(const struct replay *r, const struct treap_entry *key) {
@@ -72,7 +99,11 @@ static int record_chosen_keys(struct replay *r) {
 
 int replay_missing_choose(struct replay *r, const char *file) {
   struct replay_token *list = r->names->list;
-  int rc = replay_walk(file, r->names, join_by_key, r);
+  struct commit_keys commit = {.replay = r};
+  int rc = replay_walk(file, r->names, note_key, &commit);
+  if (rc == DW_OK) rc = end_commit(&commit);
+  treap_unref(commit.keys);
+  for (size_t i = 0; i < r->names->n; i++) group_of(&list[i])->is_left_out |= list[i].deletes_range;
   for (const struct treap_node *next = treap_first(r->token_of_key); rc == DW_OK && next;) rc = look_up_keys(r, &next);
   for (size_t i = 0; i < r->names->n; i++)
     list[i].is_left_out = list[i].is_extra ? list[i - 1].is_left_out : group_of(&list[i])->is_left_out;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/store/memory/treap.h"
 #include "wal/base/status.h"
 
 struct replay_entry {
@@ -12,10 +13,36 @@ struct replay_entry {
   uint64_t ordinal;
   bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
   bool collection;
+  bool cancels_earlier;
   int64_t delta;
   bool linked_increment;
   bool is_number, may_count, renamed_away, stays_held, has_reservations;
 };
+
+static int add_entry(struct replay_plan *x, const struct wal_op *op, struct replay_entry entry) {
+  entry.key = x->keys.len;
+  entry.klen = op->klen;
+  const int rc = buf_append(&x->entries, &entry, sizeof entry);
+  return rc ? rc : buf_append(&x->keys, op->key, op->klen);
+}
+
+/* Overwriting a key undoes the writes that the new primary has performed, so the replay must then repeat them. */
+static bool is_skipped(const struct replay_plan *x, const struct replay_step *s) {
+  if (!s->token || !s->token->is_done) return s->token && s->token->known;
+  const struct lost_collection *l = lost_collections_find(&x->collections, (struct slice){s->op.key, s->op.klen});
+  return !(l && l->replaces) && !treap_find(x->overwritten, s->op.key, s->op.klen);
+}
+
+static int note_skipped(struct replay_plan *x, uint64_t ordinal, const struct replay_step *s) {
+  const struct slice key = {s->op.key, s->op.klen};
+  struct lost_collection *l = lost_collections_find(&x->collections, key);
+  x->renamed = false;
+  if (!l || (s->collection && s->op.type != OP_PUT)) return DW_OK;
+  if (s->collection) return lost_collection_follow(l, s->collection, s->token->is_done);
+  if (!s->token->is_done) return DW_OK;
+  const int rc = lost_collections_forget(&x->collections, key);
+  return rc ? rc : add_entry(x, &s->op, (struct replay_entry){.ordinal = ordinal, .cancels_earlier = true});
+}
 
 static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   struct replay_plan *x = arg;
@@ -23,18 +50,19 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   const struct replay_sum *sum = s->sum;
   const bool collection = s->collection && op->type == OP_PUT, stands = !sum || sum->key;
   x->ordinals = ordinal + 1;
+  if (is_skipped(x, s)) return note_skipped(x, ordinal, s);
   if (s->collection && !collection && !x->renamed) return DW_OK;
   int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
            : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
                       : DW_OK;
+  if (rc == DW_OK && x->has_done_writes && !sum && !collection)
+    rc = treap_put(&x->overwritten, op->key, op->klen, "", 0);
   if (rc) return rc;
   const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
   const enum number_kind number =
       op->type == OP_PUT ? replay_number_kind((struct slice){op->val, op->vlen}) : NOT_A_NUMBER;
   const bool may_count = sum || number == OTHER_NUMBER || (number && (s->hides_increments || s->deadline_ms));
-  const struct replay_entry entry = {.key = x->keys.len,
-                                     .klen = op->klen,
-                                     .ordinal = ordinal,
+  const struct replay_entry entry = {.ordinal = ordinal,
                                      .value = !sum,
                                      .stands = stands,
                                      .collection = collection,
@@ -45,8 +73,7 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
                                      .renamed_away = s->renamed_away,
                                      .has_reservations = s->has_reservations,
                                      .stays_held = s->stays_held};
-  rc = buf_append(&x->entries, &entry, sizeof entry);
-  return rc ? rc : buf_append(&x->keys, op->key, op->klen);
+  return add_entry(x, op, entry);
 }
 
 static int by_key(const void *pa, const void *pb, void *keys) {
@@ -102,7 +129,8 @@ static int find_last(struct replay_plan *x) {
   if (!x->outcome) return dw_fail_nomem((x->ordinals + 1) * sizeof *x->outcome);
   if (n) qsort_r(entry, n, sizeof *entry, by_key, x->keys.data);
   for (size_t i = 0, first = 0; i < n; i++) {
-    if (i + 1 < n && same_key(x, &entry[i], &entry[i + 1])) continue;
+    if (entry[i].cancels_earlier) first = i + 1;
+    if (first > i || (i + 1 < n && same_key(x, &entry[i], &entry[i + 1]))) continue;
     const int rc = decide(x, entry + first, i + 1 - first);
     if (rc) return rc;
     first = i + 1;
@@ -112,6 +140,7 @@ static int find_last(struct replay_plan *x) {
 
 int replay_plan_make(struct replay_plan *x, const char *path, struct replay_tokens *tokens, uint64_t now_ms) {
   x->now_ms = now_ms;
+  for (size_t i = 0; i < tokens->n; i++) x->has_done_writes |= tokens->list[i].is_done;
   const int rc = replay_walk(path, tokens, note, x);
   return rc ? rc : find_last(x);
 }
@@ -119,6 +148,7 @@ int replay_plan_make(struct replay_plan *x, const char *path, struct replay_toke
 void replay_plan_free(struct replay_plan *x) {
   buf_free(&x->entries);
   free(x->outcome);
+  treap_unref(x->overwritten);
   lost_collections_free(&x->collections);
   replay_counters_free(&x->counters);
   buf_free(&x->keys);

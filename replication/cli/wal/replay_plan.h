@@ -24,6 +24,8 @@ struct replay_plan {
   struct replay_outcome *outcome; /* per ordinal */
   size_t ordinals;
   struct lost_collections collections;
+  bool has_done_writes;            /* the new primary has performed some of the file's writes too */
+  struct treap_node *overwritten;  /* in that case, the keys that the replay sets or deletes */
   struct replay_counters counters; /* watches the keys with `may_count` */
   bool adds;                       /* it has increments or collections, which a second replay may add again */
   bool renamed;                    /* the last change of a collection was a rename that can be repeated */

@@ -23,8 +23,9 @@ static bool report_left_out(struct replay_report *r, const struct group_op *op, 
   if (!op->is_left_out) return false;
   r->left++;
   replay_print_key(r, op);
-  printf(": skipped, %s exists on the primary. Clients can still retry these writes\n",
-         exists ? "the key" : "a key that was written together with it");
+  printf(": skipped, %s exists on the primary. %s\n", exists ? "the key" : "a key that was written together with it",
+         op->stays_pending ? "Its clients wait until you resume the earlier replay"
+                           : "Clients can still retry these writes");
   return true;
 }
 

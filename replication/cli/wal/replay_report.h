@@ -22,6 +22,7 @@ struct group_op {
   bool may_count, is_unknown; /* see replay_outcome */
   bool is_number;
   bool is_chosen, is_left_out; /* writes with tokens change the key; see replay_missing.h */
+  bool stays_pending;          /* if it is left out, because another replay has not ended */
   bool if_unchanged;           /* set the value only if the key is still missing, or still has the value `seen` */
   size_t key, val, seen;       /* offsets in replay_report.bytes */
   uint32_t klen, vlen, seen_len;

@@ -20,7 +20,8 @@ static uint64_t positive(const uint8_t *text, size_t n) {
 static void report_token(struct replay_token *one, const struct resp_reader *reply) {
   if (one->known) return;
   one->is_pending = reply->kind == '$';
-  one->known = reply->kind == ':' || reply->kind == '+';
+  one->is_done = reply->kind == ':';
+  one->known = one->is_done || reply->kind == '+';
   if (one->is_extra) return;
   if (reply->kind == ':')
     printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
@@ -102,6 +103,15 @@ static bool report_changed_key(struct replay *r, struct group_op *op, const stru
   return true;
 }
 
+static void report_existing_element(struct replay *r, struct group_op *op) {
+  if (op->rejected) return;
+  op->rejected = true;
+  r->report.incomplete += !op->collection->skipped;
+  replay_print_key(&r->report, op);
+  printf(": kept the elements that %s has just created, so compare them with the file\n",
+         op->was_missing ? "the interrupted replay or another client" : "another client");
+}
+
 static int take_value(struct replay *r, struct group_op *op, const struct resp_reader *reply) {
   replay_report_string(&r->report, op, reply->kind != '_', reply);
   if (!op->if_unchanged || !op->there) return DW_OK;
@@ -114,7 +124,7 @@ int replay_take_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
   if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
   const struct question *q = &r->questions[r->answered++];
-  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL) &&
+  if ((q->what == ASKED_WRITE || q->what == ASKED_WRITE_THAT_MAY_FAIL || q->what == ASKED_WRITE_IF_NEW) &&
       (note_refusal(r, q->op, reply) || report_changed_key(r, q->op, reply)))
     return DW_OK;
   if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
@@ -156,7 +166,9 @@ int replay_take_reply(void *arg, const struct resp_reader *reply) {
   case ASKED_VALUE: return take_value(r, q->op, reply);
   case ASKED_TYPE: replay_report_collection(&r->report, q->op, reply); break;
   case ASKED_WRITE_THAT_MAY_FAIL:
+  case ASKED_WRITE_IF_NEW:
   case ASKED_WRITE:
+    if (q->what == ASKED_WRITE_IF_NEW && resp_reader_begins(reply, "0")) report_existing_element(r, q->op);
     r->report.written += !q->op->counted;
     q->op->counted = true;
     q->op->done++;

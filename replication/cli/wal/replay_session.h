@@ -23,6 +23,7 @@ struct question {
     ASKED_VALUE,
     ASKED_TYPE,
     ASKED_WRITE,
+    ASKED_WRITE_IF_NEW,
     ASKED_WRITE_THAT_MAY_FAIL,
     ASKED_ELSE
   } what;

@@ -24,6 +24,7 @@ typedef unsigned long long ull;
 struct walk {
   struct replay_tokens *names;
   size_t name;
+  dw_lsn lsn;
   struct replay_token *token; /* the first one of this commit, or NULL */
   dw_lsn shared_lsn;          /* the new primary has the commits up to here too */
   uint64_t tag, ordinal;      /* tag: the prefix of values that have a header */
@@ -81,11 +82,13 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
   const struct replay_sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
   const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
   w->gave_back = false;
-  if (rc == DW_OK && counts && r.amount)
-    rc = w->fn(
-        w->arg, w->ordinal++,
-        &(struct replay_step){
-            .op = put, .sum = &sum, .token = w->token, .stays_held = !treap_find(w->names->ended, op->key, op->klen)});
+  if (rc == DW_OK && counts && r.amount && !(w->token && w->token->known))
+    rc = w->fn(w->arg, w->ordinal++,
+               &(struct replay_step){.op = put,
+                                     .sum = &sum,
+                                     .token = w->token,
+                                     .lsn = w->lsn,
+                                     .stays_held = !treap_find(w->names->ended, op->key, op->klen)});
   buf_free(&r.key);
   buf_free(&key);
   return rc;
@@ -96,6 +99,7 @@ static int walk_change(struct walk *w, const struct change *c) {
                           .sum = sum_of(w, &c->op),
                           .collection = c->head.type ? c : NULL,
                           .token = w->token,
+                          .lsn = w->lsn,
                           .deadline_ms = c->head.deadline_ms,
                           .has_reservations = c->head.first_reserved != 0,
                           .wall_ms = w->wall_ms,
@@ -110,7 +114,8 @@ static int walk_change(struct walk *w, const struct change *c) {
   const int rc = w->fn(w->arg, w->ordinal++, &s);
   if (rc || !s.collection || !c->old_ns) return rc;
   const struct wal_op old = {.type = OP_DELETE, .key = c->old_key.data - 1, .klen = (uint32_t)c->old_key.n + 1};
-  return w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = old, .collection = c, .token = w->token});
+  return w->fn(w->arg, w->ordinal++,
+               &(struct replay_step){.op = old, .collection = c, .token = w->token, .lsn = w->lsn});
 }
 
 /* Makes the last commit of a large result or a rebuild show the elements of its parts, if the file has them all. */
@@ -174,17 +179,22 @@ static int add_name(struct replay_tokens *x, const struct replay_token *t) {
 /* The commits of an earlier replay have many tokens. A prepared transaction's id serves as its token. */
 static int add_names(struct replay_tokens *x, dw_lsn lsn, const struct wal_commit *c, const uint8_t *transaction) {
   const size_t before = x->n;
+  bool deletes_range = false;
   struct replay_token t = {.lsn = lsn};
   struct wal_op op;
   int rc = DW_OK;
   for (size_t at = 0; rc == DW_OK && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    deletes_range |= op.type == OP_DELETE_RANGE && ns_is_database(op.key[0]);
     t.is_extra = x->n > before;
     if (read_token(&op, &t)) rc = add_name(x, &t);
   }
-  if (rc || !transaction || x->n > before) return rc;
-  t = (struct replay_token){.lsn = lsn, .is_transaction = true};
-  memcpy(t.token, transaction, TOKEN_BYTES);
-  return add_name(x, &t);
+  if (rc == DW_OK && transaction && x->n == before) {
+    t = (struct replay_token){.lsn = lsn, .is_transaction = true};
+    memcpy(t.token, transaction, TOKEN_BYTES);
+    rc = add_name(x, &t);
+  }
+  if (x->n > before) x->list[before].deletes_range = deletes_range;
+  return rc;
 }
 
 /* Sets *id if the commit applies the writes of a prepared transaction. */
@@ -200,8 +210,8 @@ static int find_transaction(struct walk *w, const struct wal_commit *c, const ui
   return DW_OK;
 }
 
-/* In pass 0, collects the commit's tokens. In later passes, sets
- * *walked unless the new primary already has the first one. */
+/* In pass 0, collects the commit's tokens. In later passes, finds the first one. A range delete that is skipped must
+ * not be walked, because resolving it forgets the keys. */
 static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
   const uint8_t *transaction = NULL;
   const int rc = find_transaction(w, c, &transaction);
@@ -216,7 +226,8 @@ static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, 
   const size_t first = w->name;
   while (w->name < w->names->n && w->names->list[w->name].lsn == lsn) w->name++;
   w->token = w->name > first ? &w->names->list[first] : NULL;
-  *walked = !w->token || !w->token->known;
+  *walked = !w->token || !w->token->known || w->token->is_done || !w->token->deletes_range;
+  w->lsn = lsn;
   return DW_OK;
 }
 

@@ -18,6 +18,7 @@ struct replay_step {
   const struct replay_sum *sum;    /* NULL if the operation sets an absolute value */
   const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
   struct replay_token *token;      /* the first one of its commit, or NULL */
+  dw_lsn lsn;
   uint64_t deadline_ms, wall_ms;
   bool linked;           /* its commit changes linked keys */
   bool hides_increments; /* its commit may have increments without a `sum` */
@@ -31,12 +32,14 @@ typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_s
 struct replay_token {
   dw_lsn lsn;
   uint8_t token[TOKEN_BYTES];
-  bool confirms;               /* the token is the id of a reservation that this commit confirms */
-  bool is_transaction;         /* it is the id of a prepared transaction */
-  bool is_pending;             /* that id is pending, so the new primary does not hold the reservation */
-  bool is_extra;               /* it does not decide whether its commit is replayed */
-  bool stays_pending;          /* an earlier replay has made it pending in this commit */
-  bool known;                  /* the new primary already has the token */
+  bool confirms;       /* the token is the id of a reservation that this commit confirms */
+  bool is_transaction; /* it is the id of a prepared transaction */
+  bool is_pending;     /* on the new primary, which therefore holds no such reservation */
+  bool is_extra;       /* it does not decide whether its commit is replayed */
+  bool stays_pending;  /* an earlier replay has made it pending in this commit */
+  bool known;          /* the new primary already has the token */
+  bool is_done;        /* and it has performed the write */
+  bool deletes_range;
   bool is_left_out;            /* see replay_missing.h */
   struct replay_token *parent; /* another token of the same group; NULL for the one that represents it */
 };
@@ -50,8 +53,8 @@ struct replay_tokens {
 };
 
 /* While tokens->whole is false, only collects the file's tokens and prints its range deletes; `fn` may be NULL. After
- * that, calls `fn` for each operation that is to be replayed, with the same ordinals each time. The caller frees
- * tokens->list and tokens->ended. */
+ * that, calls `fn` for each operation that is to be replayed, and for those whose token is `known`, with the same
+ * ordinals each time. The caller frees tokens->list and tokens->ended. */
 int replay_walk(const char *path, struct replay_tokens *tokens, replay_step_fn fn, void *arg);
 
 #endif

@@ -4,6 +4,7 @@
 import os
 import re
 import sys
+import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from disks import can_mount, fill, small_disk, use_own_mounts
@@ -32,7 +33,7 @@ def lose(old, new, *commands):
     writes = with_tokens(old, commands)
     file = diverge(old.stop(), new, lambda node: node.pipeline(*writes))
     old.stop()
-    return file, lambda: send(new, writes)
+    return file, lambda only_with_token=False: send(new, [words for words in writes if words[0] == "DW.ONCE" or not only_with_token])
 
 
 def replay(file, target, *options, code=0):
@@ -57,14 +58,32 @@ def only_missing_applies_each_write_whole_or_leaves_it_to_the_retry(old, new):
 
 
 def only_missing_keeps_its_choice_when_a_client_creates_the_keys(old, new):
-    file, retry = lose(old, new, "DW.ONCE $a INCRBY paid 5", "DW.ONCE $b RPUSH jobs 1", "DW.ONCE $c SET number 7")
+    file, retry = lose(old, new, "DW.ONCE $a INCRBY paid 5", "DW.ONCE $b RPUSH jobs 1", "DW.ONCE $c SET number 7", "DW.ONCE $d HSET hash f 5")
     with relay_to(new, FIRST_KEY, new.kill) as address:
         said = replay(file, address, "--only-missing", code=1)
-    new.start().pipeline("INCR paid", "RPUSH jobs 2", "SET number 1")
+    new.start().pipeline("INCR paid", "RPUSH jobs 2", "SET number 1", "HINCRBY hash f 1")
+    says(replay(file, new.resp, "--only-missing"), "until you resume")
     assert all("TIMEOUT" in str(reply) for reply in retry())
-    says(replay(file, new.resp, "--only-missing", *resume_option(said)), "the file has 7", "1 counters were skipped")
+    says(replay(file, new.resp, "--only-missing", *resume_option(said)), "the file has 7", "1 counters were skipped", '"hash": kept the elements')
     assert all("DONE" in str(reply) for reply in retry())
     assert new.pipeline("MGET paid number", "LLEN jobs") == [["6", "1"], 2]
+
+
+def only_missing_leaves_a_moved_element_and_a_flush_to_the_retry(old, new):
+    file, retry = lose(old, new, "DW.ONCE $a RPUSH collections job", "LMOVE collections working RIGHT LEFT", "SELECT 1", "SET k 1", "DW.ONCE $b FLUSHDB")
+    says(replay(file, new.resp, "--only-missing"), "0 keys written")
+    assert retry() == [2, "job", "OK", "OK", "OK"]
+
+
+def an_earlier_write_does_not_undo_a_retry(old, new):
+    file, retry = lose(old, new, "SET n 10", "DW.ONCE $a INCRBY n 5", "SET order new", "DW.ONCE $b SET order paid",
+                       "HSET h state new gone 1 kept 1", "DW.ONCE $c HSET h state paid", "DW.ONCE $d HDEL h gone",
+                       "DEL collections", "RPUSH collections a", "DW.ONCE $e RPUSH collections b", "HSET session user 1", "DW.ONCE $f DEL session",
+                       "DW.ONCE $g INCR account", "HINCRBY sums f 1", "DW.ONCE $h HINCRBY sums f 10", "HINCRBY sums f 100")
+    retry(only_with_token=True)
+    says(replay(file, new.resp), '"sums": cannot fully replay 1 commands')
+    values = new.pipeline("MGET n order account", "HMGET h state gone kept", "LRANGE collections 0 -1", "EXISTS session", "HGET sums f")
+    assert values == [["15", "paid", "101"], ["paid", None, "1"], ["a", "b"], 0, "11"], values
 
 
 EACH_KIND = ("DW.ONCE $a INCRBY paid 5", "DW.RESERVE $b stock 30 3600000", "DW.CONFIRM $b",
@@ -91,16 +110,29 @@ def a_primary_whose_clock_is_behind_records_the_tokens(old, new):
     assert_each_kind_once(new)
 
 
-def a_transaction_outlasts_the_retention_of_tokens(old, new):
-    file, retry = lose(old, new, *EACH_KIND)
-    replay(file, new.resp)
+def outlast_the_tokens(new):
     newest = new.call("DW.TOKEN")
     new.call("DW.ONCE", newest, "SET", "newest", 1)
     new.stop().env = faked_clock(FAKETIME="+10m")
     new.start(*new.flags, "--token-retain", "1m")
-    await_("the removal of the tokens", lambda: new.set("tick", 1) and not isinstance(new.ask("DW.BOOKED", newest), int))
+    await_("the removal of the tokens", lambda: new.set("tick", 1) and "too old" in str(new.call("DW.BOOKED", uuid.UUID(newest).bytes)))
+
+
+def a_transaction_outlasts_the_retention_of_tokens(old, new):
+    file, retry = lose(old, new, *EACH_KIND)
+    replay(file, new.resp)
+    outlast_the_tokens(new)
     retry()
     assert_each_kind_once(new)
+
+
+def a_late_resume_finishes_a_pending_transaction(old, new):
+    file, retry = lose(old, new, *EACH_KIND)
+    with relay_to(new, FIRST_KEY, new.kill) as address:
+        said = replay(file, address, code=1)
+    outlast_the_tokens(new.start())
+    replay(file, new.resp, *resume_option(said))
+    assert "TIMEOUT" not in str(retry()) and new.call("GET", "prepared") == "1"
 
 
 def a_full_disk_keeps_the_tokens_pending(old, new):
@@ -111,7 +143,10 @@ def a_full_disk_keeps_the_tokens_pending(old, new):
 
         def use_all_space():
             fill(new.dir)
-            await_("a refused write", lambda: new.ask("SET", "large", os.urandom(1 << 20)) != "OK" and new.ask("SET", "small", 1) != "OK")
+            with new.connect() as client:
+                for size in (1 << 20, 1 << 16, 1 << 12, 1 << 8, 1):  # the log has reserved some space
+                    while client.ask("SET", "x", os.urandom(size)) == "OK":
+                        fill(new.dir)
 
         with relay_to(new, FIRST_KEY, use_all_space) as address:
             said = replay(file, address, code=None)
@@ -127,4 +162,5 @@ def a_full_disk_keeps_the_tokens_pending(old, new):
 
 use_own_mounts()
 play(only_missing_applies_each_write_whole_or_leaves_it_to_the_retry, only_missing_keeps_its_choice_when_a_client_creates_the_keys,
+     only_missing_leaves_a_moved_element_and_a_flush_to_the_retry, an_earlier_write_does_not_undo_a_retry, a_late_resume_finishes_a_pending_transaction,
      a_primary_whose_clock_is_behind_records_the_tokens, a_transaction_outlasts_the_retention_of_tokens, a_full_disk_keeps_the_tokens_pending)

@@ -7,6 +7,7 @@
 
 #include "dabbawal_prepared.h"
 #include "engine/core/engine.h"
+#include "engine/prepared/record.h"
 #include "engine/txn/reservations.h"
 #include "replication/failover/status.h"
 #include "replication/server/digest/data_checksum.h"
@@ -282,10 +283,13 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR syntax error");
     return HANDLED;
   }
-  const int rc = (cmd->argc == 3 ? reservation_confirmed : engine_token_look)(c->s->e, &token, &lsn);
+  int rc = (cmd->argc == 3 ? reservation_confirmed : engine_token_look)(c->s->e, &token, &lsn);
+  const dw_token lasting = prepared_lasting_token(&token);
+  if (rc == DW_STALE && cmd->argc == 2 && engine_token_look(c->s->e, &lasting, &lsn) == DW_TIMEOUT) rc = DW_TIMEOUT;
   if (rc == DW_OK)
     resp_int(&c->output.buf, (long long)lsn);
-  else if (rc == DW_NOT_FOUND && cmd->argc == 2 && dw_prepared_get(c->s->e, NULL, &token, &(dw_prepared){0}) == DW_OK)
+  else if ((rc == DW_NOT_FOUND || rc == DW_TIMEOUT) && cmd->argc == 2 &&
+           dw_prepared_get(c->s->e, NULL, &token, &(dw_prepared){0}) == DW_OK)
     resp_simple(&c->output.buf, "the primary has prepared or ended this transaction itself");
   else if (rc == DW_NOT_FOUND)
     resp_nil(&c->output.buf, c->proto);
@@ -420,7 +424,7 @@ static struct cmd_spec specs[] = {
     COMMAND("dw.bulk", 1, CMD_BAD_MULTI, ANY_USER, cmd_dw_bulk, NULL, NO_KEY, "dabbawal", "", "Marks this connection's writes as bulk work, until `RESET`. Under overload or a rate limit they yield to other writes, and wait instead of being refused.", "Not in Redis."),
     COMMAND("dw.status", 1, 0, PERM_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "Returns the full status of this node as JSON.", "Not in Redis."),
     COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, PERM_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "Hashes all stored keys, values and expiry times in all databases. Returns the number of records, the LSN at which the data was read, and the hash.", "Not in Redis."),
-    COMMAND("dw.booked", -2, CMD_READ, PERM_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "Used by `dabbawal diverged replay` to check whether a write was already applied. Returns the LSN of the write with this 16-byte idempotency token or, with CONFIRMED, the LSN at which this reservation was confirmed. Returns nil if there is no such write, `pending` for a reservation that is being replayed, or a status reply that explains why the write must not be replayed.", "Not in Redis."),
+    COMMAND("dw.booked", -2, CMD_READ, PERM_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "Used by `dabbawal diverged replay` to check whether a write was already applied. Returns the LSN of the write with this 16-byte idempotency token or, with CONFIRMED, the LSN at which this reservation was confirmed. Returns nil if there is no such write, `pending` for one that is being replayed, or a status reply that explains why the write must not be replayed.", "Not in Redis."),
     COMMAND("dw.wait", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until the write at this LSN is committed. Use it after an INDOUBT error, which means that the outcome of a write is not yet known.", "Not in Redis."),
 };
 /* clang-format on */
