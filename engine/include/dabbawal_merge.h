@@ -26,7 +26,10 @@ extern "C" {
  * clusters. The default is the first 16 digits of the cluster id. Errors: DW_INVALID, also once a prefix is linked. */
 DW_API int dw_merge_set_name(dw_engine *, const char *name);
 
-enum { DW_MERGE_FORCE = 1 }; /* accepts the risk that the function describes */
+enum {
+  DW_MERGE_FORCE = 1,  /* accepts the risk that the function describes */
+  DW_MERGE_DRY_RUN = 2 /* dw_merge_set_rule only checks the change */
+};
 
 /* Takes another cluster out for good. Call it in one cluster; the links pass it on. The clusters then refuse links to
  * and from the forgotten one, and no longer wait for it. Once all have heard of it, this cluster inherits its `bounded`
@@ -40,9 +43,10 @@ DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
  * "script:CLUSTER"; "none" removes the prefix's rule, or returns DW_NOT_FOUND.
  * Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
  * links pass it on. DW_MERGE_FORCE moves a home without its consent; writes that only the old home has may then
- * conflict. Errors: DW_INVALID (an unknown rule, too many rules, or linked keys that the new rule cannot merge),
- * DW_NOT_HOME (another cluster is the home), DW_CONFLICT if this cluster would stop being the home of a counter with an
- * open reservation (unless forced). */
+ * conflict. It also accepts a home that this cluster does not know. Errors: DW_INVALID (an unknown rule or home, too
+ * many rules, or linked keys that the new rule cannot merge), DW_NOT_HOME (another cluster is the home), DW_CONFLICT if
+ * this cluster would stop being the home of a counter with an open reservation (unless forced), or if too much was
+ * written while the keys were checked. */
 DW_API int dw_merge_set_rule(dw_engine *, const void *prefix, size_t prefix_len, const char *rule, unsigned flags);
 
 typedef struct {

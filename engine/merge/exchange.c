@@ -1,5 +1,4 @@
 /* See exchange.h. */
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -58,6 +57,21 @@ static int not_ready(dw_engine *e, const struct merge_state *s, struct slice pre
                  merge_printable(prefix).text, *why ? ", and cannot continue: " : "", why);
 }
 
+static uint64_t families_of(const struct merge_state *s) {
+  uint64_t sum = 0;
+  EACH_ROW(r, &s->settings, ROW_RULE) {
+    const uint64_t row[] = {hash64(r->prefix, r->prefix_n), merge_rule_family(r->rule.kind)};
+    sum += hash64(row, sizeof row);
+  }
+  return sum;
+}
+
+int merge_check_families(struct write_view *v, uint64_t families) {
+  struct merge *m;
+  const int rc = merge_begin(v, &m);
+  return rc || families_of(&m->state) == families ? rc : dw_fail(DW_STALE, "this cluster's merge rules have changed");
+}
+
 static int summarize(dw_engine *e, const struct merge_state *s, struct merge_prefixes p, struct merge_summary *out) {
   const struct merge_origin origin = merge_origin_of(e, s->cluster, 0);
   const struct merge_row own = name_row(s);
@@ -65,6 +79,7 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   put_u64(bytes, origin.cluster);
   put_u64(bytes + 8, origin.id);
   memcpy(out->name, s->name, sizeof out->name);
+  out->families = families_of(s);
   out->origin.len = out->rules.len = out->progress.len = out->skipped.len = 0;
   int rc = buf_append(&out->origin, bytes, sizeof bytes);
   if (rc == DW_OK) rc = merge_row_encode(&own, &out->progress);
@@ -96,51 +111,6 @@ void merge_summary_free(struct merge_summary *s) {
   buf_free(&s->rules);
   buf_free(&s->progress);
   buf_free(&s->skipped);
-}
-
-/* Two homes agree if one has moved more often, because the link delivers the move. */
-static bool rules_agree(const struct merge_row *a, const struct merge_row *b) {
-  if (!a || !b) return (a ? a : b)->rule.kind == MERGE_LWW;
-  if (a->rule.kind != b->rule.kind) return false;
-  return a->rule.cluster == b->rule.cluster ||
-         (a->rule.kind == MERGE_HOME && a->holder != b->holder && a->prefix_n == b->prefix_n);
-}
-
-static int compare_one_way(const char *name, const struct merge_rows *rules, const char *other_name,
-                           const struct merge_rows *others) {
-  EACH_ROW(r, rules, ROW_RULE) {
-    const struct merge_row *other = merge_rows_match(others, ROW_RULE, row_prefix(r));
-    if (!rules_agree(r, other))
-      return dw_fail(DW_CONFLICT,
-                     "the merge rules for the prefix \"%s\" differ: %s has %s (version %" PRIu64 "), but %s has %s "
-                     "(version %" PRIu64 "). Set the same rule in both with `dabbawal merge set`",
-                     merge_printable(row_prefix(r)).text, name, merge_rule_text(r).text, r->number, other_name,
-                     merge_rule_text(other).text, other ? other->number : 0);
-  }
-  return DW_OK;
-}
-
-static int check_not_forgotten(const char *name, const struct merge_rows *rules, const char *other_name) {
-  EACH_ROW(r, rules, ROW_FORGOTTEN) {
-    if (r->origin.cluster == merge_cluster_id(other_name, strlen(other_name)))
-      return merge_refuse_forgotten(name, other_name);
-  }
-  return DW_OK;
-}
-
-int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules) {
-  struct merge_rows a = {0}, b = {0};
-  if (strcmp(name, other_name) == 0)
-    return dw_fail(DW_CONFLICT, "both clusters are named %s, but linked clusters need different names", name);
-  int rc = merge_rows_decode(&a, slice_of_bytes(rules));
-  if (rc == DW_OK) rc = merge_rows_decode(&b, slice_of_bytes(other_rules));
-  if (rc == DW_OK) rc = check_not_forgotten(name, &a, other_name);
-  if (rc == DW_OK) rc = check_not_forgotten(other_name, &b, name);
-  if (rc == DW_OK) rc = compare_one_way(name, &a, other_name, &b);
-  if (rc == DW_OK) rc = compare_one_way(other_name, &b, name, &a);
-  merge_rows_free(&a);
-  merge_rows_free(&b);
-  return rc;
 }
 
 /* ---- what a cluster has ---------------------------------------------------------------------------- */
@@ -257,9 +227,6 @@ static int load_incoming(struct write_view *v, dw_bytes record_key, struct merge
   if (!merge_rows_ready(&(*m)->state.settings, k->key))
     return dw_fail(DW_STALE, "cannot merge the key %s yet: its prefix is not ready",
                    merge_key_label(write_view_engine(v), k->key).text);
-  if (k->has_field != (merge_rule_type(merge_rule_of(&(*m)->state, k->key)) != VALUE_BYTES))
-    return dw_fail(DW_CONFLICT, "cannot merge the key %s: it was written under another merge rule",
-                   merge_key_label(write_view_engine(v), k->key).text);
   return merge_key_load(*m, v, k);
 }
 
@@ -352,6 +319,8 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   struct holdings own = {&m->state.progress, m->origin, k.key};
   bool cancelled = remove_dropped(m, &own);
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
+  /* Such a record is from before a change of the rule, so both clusters have deleted its value. */
+  if (k.has_field != (merge_rule_type(rule) != VALUE_BYTES)) merge_cancel_all(&m->joined);
   if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
   if (rc == DW_OK && check && (changed || cancelled) && (rc = check(arg, m, &k, &cancelled)) == DW_NOT_FOUND)
     return discard_joined(m, out);

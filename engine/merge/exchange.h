@@ -44,6 +44,7 @@ struct merge_summary {
   char name[DW_CLUSTER_NAME_BYTES];
   struct buf origin, rules, progress; /* `progress` does not change while all clusters are idle */
   struct buf skipped;                 /* the deletes that this cluster has, but its log does not */
+  uint64_t families;                  /* a hash that changes when a prefix gets a rule of another family */
 };
 /* Replaces the summary with the cluster's state at the snapshot, within the prefixes. Returns DW_NOT_FOUND, with a
  * message for the operator, unless the prefixes are linked and all of their keys have records. The name and the
@@ -51,8 +52,12 @@ struct merge_summary {
 int merge_summary_read(dw_engine *, dw_snapshot *, struct merge_prefixes, struct merge_summary *);
 void merge_summary_free(struct merge_summary *);
 /* Returns DW_CONFLICT, with a message that names both clusters, if their rules differ, their names are equal, or one
- * has forgotten the other. */
-int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules);
+ * has forgotten the other. In the first case it also sets *disagreement, unless that pointer is NULL. */
+struct merge_disagreement;
+int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules,
+                        struct merge_disagreement **disagreement);
+bool merge_disagreement_covers(const struct merge_disagreement *, struct slice key);
+void merge_disagreement_destroy(struct merge_disagreement *); /* accepts NULL */
 
 /* These note the present time of a link's source, and return the time that the linked clusters share. Any thread. */
 void merge_note_time(dw_engine *, uint64_t source, struct linked_time);
@@ -83,7 +88,11 @@ struct merge_rule_change {
   dw_bytes prefix; /* at most DW_MAX_PREFIX_BYTES */
   const char *rule;
   unsigned flags;
+  dw_point scanned;
+  bool needs_scan; /* the write has failed, and may succeed after merge_scan_for_rule */
 };
+/* Returns DW_INVALID if a linked key does not fit the new rule. Call it outside a decide function. */
+int merge_scan_for_rule(dw_engine *, struct merge_rule_change *);
 int merge_decide_name(void *name, struct write_view *, dw_batch *out);
 int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *out);
 
@@ -94,6 +103,8 @@ uint64_t merge_write_ms(struct write_view *);
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes, dw_lsn first_lost_lsn);
 /* Returns DW_CONFLICT if this cluster has forgotten the source of a link. Call it first in each write of the link. */
 int merge_check_source(struct write_view *, struct merge_origin_bytes);
+/* Returns DW_STALE unless this cluster still has the `families` of the summary that the source has compared. */
+int merge_check_families(struct write_view *, uint64_t families);
 /* Sees the merge's `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It
  * returns DW_NOT_FOUND to discard the record. */
 struct merge;

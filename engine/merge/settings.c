@@ -3,8 +3,11 @@
 #include <stdlib.h>
 
 #include "engine/core/cancel_guard.h"
+#include "engine/format/features.h"
 #include "engine/merge/recovery.h"
 #include "engine/txn/reservations.h"
+
+#define MAX_SCANS 4u
 
 static int write_settings(dw_engine *e, write_decide_fn decide, void *arg) {
   const unsigned call = engine_call_begin(e);
@@ -57,47 +60,8 @@ int dw_merge_forget(dw_engine *e, const char *name, unsigned flags) {
 
 /* ---- rules ----------------------------------------------------------------------------------------- */
 
-/* Rules of one family use the same records. */
-static enum merge_rule_kind family(enum merge_rule_kind kind) {
-  return kind == MERGE_PREFER || kind == MERGE_HOME || kind == MERGE_SCRIPT ? MERGE_LWW : kind;
-}
-
-static int check_no_records(struct merge *m, struct write_view *v, unsigned database, struct slice prefix) {
-  uint8_t from[1 + DW_MAX_PREFIX_BYTES] = {(uint8_t)database};
-  dw_snapshot *keys = NULL;
-  dw_iter *it = NULL;
-  struct slice record_key;
-  struct merge_key k;
-  memcpy(from + 1, prefix.data, prefix.n);
-  int rc = write_view_key_snapshot(v, NS_MERGE_STATE, &keys);
-  if (rc == DW_OK) rc = engine_snapshot_iter(keys, NS_MERGE_STATE, &(dw_range){from, 1 + prefix.n, NULL, 0}, true, &it);
-  if (rc == DW_OK) dw_iter_seek_first(it);
-  for (; rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
-    record_key.data = (const uint8_t *)dw_iter_key(it, &record_key.n);
-    if (!slice_begins(record_key, (struct slice){from, 1 + prefix.n})) break;
-    if (!merge_key_parse(record_key, &k) || !slice_begins(k.key, prefix)) continue;
-    const struct merge_row *rule = merge_rows_match(&m->state.settings, ROW_RULE, k.key);
-    if (!rule || rule->prefix_n <= prefix.n)
-      rc = dw_fail(DW_INVALID,
-                   "cannot change the rule: the linked key %s was written under %s, whose records the new rule "
-                   "cannot use. Use a new prefix",
-                   merge_key_label(write_view_engine(v), k.key).text, merge_rule_text(rule).text);
-  }
-  if (rc == DW_OK) rc = dw_iter_status(it);
-  dw_iter_destroy(it);
-  dw_snapshot_destroy(keys);
-  return rc;
-}
-
 static bool removes(const char *rule) {
   return strcmp(rule, "none") == 0;
-}
-
-static int check_family(struct merge *m, struct write_view *v, struct slice prefix, struct merge_rule after) {
-  int rc = DW_OK;
-  if (family(merge_rule_of(&m->state, prefix).kind) == family(after.kind)) return DW_OK;
-  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = check_no_records(m, v, db, prefix);
-  return rc;
 }
 
 struct home {
@@ -127,16 +91,15 @@ static int check_reservations(struct merge *m, struct write_view *v, struct slic
   return m->state.any_linked ? reservations_each_held(v, check_reservation, &h) : DW_OK;
 }
 
-static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, struct slice prefix,
+static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, struct merge_rule_change *change,
                        struct merge_row *old) {
+  const struct slice prefix = slice_of_bytes(change->prefix);
   struct merge_rows *rows = &m->state.settings;
   if (!old)
     return dw_fail(DW_NOT_FOUND, "the prefix \"%s\" has no merge rule of its own", merge_printable(prefix).text);
-  const struct merge_rule outer =
-      prefix.n ? merge_rule_of(&m->state, (struct slice){prefix.data, prefix.n - 1}) : (struct merge_rule){0};
-  int rc = check_family(m, v, prefix, outer);
-  if (rc == DW_OK) rc = check_reservations(m, v, prefix, outer);
-  if (rc) return rc;
+  int rc = merge_check_since_scan(m, v, change);
+  if (rc == DW_OK) rc = check_reservations(m, v, prefix, merge_outer_rule(&m->state, prefix));
+  if (rc || change->flags & DW_MERGE_DRY_RUN) return rc;
   *old = rows->at[--rows->count];
   return merge_save_settings(m, v, out);
 }
@@ -155,8 +118,22 @@ static int move_home(struct merge *m, struct write_view *v, const struct merge_r
                  old->name);
 }
 
+/* Rules are set before the first link, and a source never hears from a cluster that only pulls. So a cluster that knows
+ * no other one accepts any name. */
+static int check_home_is_known(const struct merge_state *s, const struct merge_row *row) {
+  const uint64_t home = row->rule.cluster;
+  if (row->rule.kind != MERGE_HOME || home == s->cluster ||
+      !merge_rows_match(&s->progress, ROW_NAME, (struct slice){0}) ||
+      (merge_knew(&s->progress, home, UINT64_MAX) && !merge_is_forgotten(s, home)))
+    return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "the rule was not changed: the cluster %s knows no cluster named %s, so nobody could write these "
+                 "keys. If that cluster will be linked later, use force",
+                 s->name, row->name);
+}
+
 int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
-  const struct merge_rule_change *change = arg;
+  struct merge_rule_change *change = arg;
   struct merge_row row = merge_row_of(ROW_RULE, slice_of_bytes(change->prefix));
   struct merge *m;
   size_t rules = 0;
@@ -164,17 +141,23 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   if (rc || (rc = merge_begin(v, &m))) return rc;
   struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
   if (old && old->prefix_n != row.prefix_n) old = NULL;
-  if (removes(change->rule)) return remove_rule(m, v, out, row_prefix(&row), old);
+  if (removes(change->rule)) return remove_rule(m, v, out, change, old);
   if (old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster) return DW_OK;
   EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
   if (!old && rules >= DW_MAX_MERGE_RULES)
     return dw_fail(DW_INVALID, "a cluster can have at most %u merge rules", DW_MAX_MERGE_RULES);
-  rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME
-           ? move_home(m, v, old, &row, change->flags)
-           : check_family(m, v, row_prefix(&row), row.rule);
+  rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME ? move_home(m, v, old, &row, change->flags)
+                                                                          : merge_check_since_scan(m, v, change);
+  if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_home_is_known(&m->state, &row);
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_reservations(m, v, row_prefix(&row), row.rule);
   row.number = old ? old->number + 1 : 1;
-  return rc ? rc : replace_row(m, v, out, old, &row);
+  return rc || change->flags & DW_MERGE_DRY_RUN ? rc : replace_row(m, v, out, old, &row);
+}
+
+/* A dry run must not upgrade the data format. A cluster in the first format has no rules and no links. */
+static int write_rule(dw_engine *e, struct merge_rule_change *change) {
+  return change->flags & DW_MERGE_DRY_RUN && engine_format(e) == 1 ? DW_OK
+                                                                   : write_settings(e, merge_decide_rule, change);
 }
 
 int dw_merge_set_rule(dw_engine *e, const void *prefix, size_t prefix_len, const char *rule, unsigned flags) {
@@ -184,9 +167,14 @@ int dw_merge_set_rule(dw_engine *e, const void *prefix, size_t prefix_len, const
     return dw_fail_null("dw_merge_set_rule", !e ? "the engine" : rule ? "the prefix" : "the rule");
   if (prefix_len > DW_MAX_PREFIX_BYTES)
     return dw_fail(DW_INVALID, "a prefix is limited to %u bytes", DW_MAX_PREFIX_BYTES);
-  if (flags & ~(unsigned)DW_MERGE_FORCE) return dw_fail(DW_INVALID, "dw_merge_set_rule: unknown flags");
-  const int rc = removes(rule) ? DW_OK : merge_rule_parse(rule, &row);
-  return rc ? rc : write_settings(e, merge_decide_rule, &(struct merge_rule_change){{prefix, prefix_len}, rule, flags});
+  if (flags & ~(unsigned)(DW_MERGE_FORCE | DW_MERGE_DRY_RUN))
+    return dw_fail(DW_INVALID, "dw_merge_set_rule: unknown flags");
+  struct merge_rule_change change = {.prefix = {prefix, prefix_len}, .rule = rule, .flags = flags};
+  int rc = removes(rule) ? DW_OK : merge_rule_parse(rule, &row);
+  if (rc == DW_OK) rc = write_rule(e, &change);
+  for (unsigned scans = 0; change.needs_scan && scans < MAX_SCANS; scans++)
+    if ((rc = merge_scan_for_rule(e, &change)) == DW_OK) rc = write_rule(e, &change);
+  return rc;
 }
 
 static int by_prefix(const void *x, const void *y) {

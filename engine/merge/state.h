@@ -211,6 +211,10 @@ void merge_free_worker(void *worker_state);
 /* ---- keys.c: one record, for decide functions ------------------------------------------------------ */
 
 struct merge_rule merge_rule_of(const struct merge_state *, struct slice key);
+/* Returns the rule that a prefix would have without one of its own. */
+static inline struct merge_rule merge_outer_rule(const struct merge_state *s, struct slice prefix) {
+  return prefix.n ? merge_rule_of(s, (struct slice){prefix.data, prefix.n - 1}) : (struct merge_rule){0};
+}
 static inline uint8_t merge_rule_type(struct merge_rule rule) {
   return rule.kind == MERGE_HASH ? VALUE_HASH : rule.kind == MERGE_SET ? VALUE_SET : VALUE_BYTES;
 }
@@ -245,6 +249,11 @@ int merge_key_adopt_part(struct merge *, struct write_view *, dw_batch *out, con
 /* Returns DW_UNSUPPORTED, with a message, if the rule cannot merge a value of that type, or its expiry time. */
 int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *,
                       dw_engine *for_label /* see merge_key_label */);
+
+/* ---- rule_check.c ---------------------------------------------------------------------------------- */
+
+/* Continues merge_scan_for_rule in a decide function. */
+int merge_check_since_scan(struct merge *, struct write_view *, struct merge_rule_change *);
 
 /* ---- forget.c -------------------------------------------------------------------------------------- */
 

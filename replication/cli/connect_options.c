@@ -151,6 +151,35 @@ void cli_access_install(void) {
   dial_set_default(cli_access_get);
 }
 
+static struct dial_access directory_access;
+
+static int get_directory_access(struct dial_access *out) {
+  *out = directory_access;
+  return DW_OK;
+}
+
+static bool has_file(const char *dir, const char *name, char path[PATH_MAX]) {
+  snprintf(path, PATH_MAX, "%s/%s", dir, name);
+  return stat(path, &(struct stat){0}) == 0;
+}
+
+int cli_access_use(const char *dir) {
+  static struct secret user, password;
+  char path[PATH_MAX];
+  int rc = DW_OK;
+  dial_set_default(dir ? get_directory_access : cli_access_get);
+  if (!dir) return DW_OK;
+  tls_context_close(directory_access.tls);
+  directory_access = (struct dial_access){0};
+  if (!has_file(dir, ".", path)) return dw_fail(DW_INVALID, "cannot read the login directory %s", dir);
+  if (has_file(dir, "user", path) && (rc = secret_from_file(path, &user)) == DW_OK) directory_access.user = user.text;
+  if (rc == DW_OK && has_file(dir, "password", path) && (rc = secret_from_file(path, &password)) == DW_OK)
+    directory_access.password = password.text;
+  if (rc == DW_OK && has_file(dir, "ca.crt", path))
+    rc = tls_context_open(&(struct tls_settings){.dir = dir, .anonymous = true}, &directory_access.tls);
+  return rc ? DW_INVALID : DW_OK;
+}
+
 /* Text without a '/' is treated as an address if it parses as one, even if a directory of that name (say, 6400)
  * exists. */
 char *cli_node(const char *text) {

@@ -17,6 +17,9 @@ void cli_access_install(void); /* makes these options dial.h's default; call onc
 /* Returns the default TLS context and credentials, for callers that need a modified copy. They stay valid until the
  * process exits. The first call may prompt for a password. Fails with DW_INVALID. */
 int cli_access_get(struct dial_access *);
+/* Makes later connections log in with the files in a directory instead: `user`, `password` and those of --tls-dir. Each
+ * may be missing. NULL returns to the options. Fails with DW_INVALID. */
+int cli_access_use(const char *dir);
 struct tls_settings cli_access_tls(void); /* for connections to a --listen port; unset fields are NULL */
 
 /* Returns --key-file or --key-command, or else their environment variables. The result is static and may be empty. */

@@ -21,7 +21,7 @@ static const struct field layouts[LINK_COMPRESSED + 1][20] = {
                     BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
     [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION,
-                      BYTES(history), TIME},
+                      BYTES(history), TIME, BYTES(disagreement)},
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},
     [LINK_RECORDS] = {NUMBER(flags), BYTES(to), BYTES(entries)},
     [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries), TIME},
@@ -32,10 +32,13 @@ static const struct field layouts[LINK_COMPRESSED + 1][20] = {
 /* A message of an older release may end before this field. */
 static bool is_optional(const struct field *f) {
   return f->offset == offsetof(struct link_message, history) || f->offset == offsetof(struct link_message, time) ||
-         f->offset == offsetof(struct link_message, time.own_ms);
+         f->offset == offsetof(struct link_message, time.own_ms) ||
+         f->offset == offsetof(struct link_message, disagreement);
 }
 
 static bool ends_before(const struct link_message *m, const struct field *f) {
+  if (m->disagreement.size) return false;
+  if (f->offset == offsetof(struct link_message, disagreement)) return true;
   if (f->offset == offsetof(struct link_message, time.own_ms)) return !m->time.own_ms;
   return is_optional(f) && !m->time.ms && (f->kind == FIELD_NUMBER || !m->history.size);
 }

@@ -22,11 +22,11 @@ enum link_message_type {
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
-  LINK_WELCOME,   /* flags cluster name origin progress position [history [time]] */
-  LINK_REFUSAL,   /* flags text: ends the connection */
-  LINK_RECORDS,   /* flags to entries: all records from the end of the last answer up to `to` */
-  LINK_CHANGES,   /* position end_lsn clock_ms progress entries [time]: whole commits, or none */
-  LINK_ALIVE,     /* the source has nothing else to send yet */
+  LINK_WELCOME, /* flags cluster name origin progress position [history [time [disagreement]]]; see LINK_ACCEPTS_PART */
+  LINK_REFUSAL, /* flags text: ends the connection */
+  LINK_RECORDS, /* flags to entries: all records from the end of the last answer up to `to` */
+  LINK_CHANGES, /* position end_lsn clock_ms progress entries [time]: whole commits, or none */
+  LINK_ALIVE,   /* the source has nothing else to send yet */
   LINK_COMPRESSED /* frame: holds another message (link_compression.h) */
 };
 
@@ -38,7 +38,10 @@ enum link_flags {
   LINK_NOT_PRIMARY = 16, /* REFUSAL: another node of the cluster may accept */
   LINK_CHECKS_ERASURES = 32, /* HELLO: an erasure that is older than the link deletes none of the puller's values */
   LINK_LOST_COMMITS = 64,    /* WELCOME: the source lacks commits that the puller has had from it */
-  LINK_DECOMPRESSES = 128    /* HELLO: the puller accepts LINK_COMPRESSED */
+  LINK_DECOMPRESSES = 128,   /* HELLO: the puller accepts LINK_COMPRESSED */
+  /* HELLO: if the rules differ, WELCOME may say so in `disagreement`. The source then sends only the other keys, and
+   * the puller keeps its position. */
+  LINK_ACCEPTS_PART = 256
 };
 
 /* A decoded message points into its bytes. Fields that its type does not have are zero. */
@@ -60,7 +63,7 @@ struct link_message {
   struct linked_time time; /* the source's shared time then */
   dw_bytes from, to;       /* keys of merge records; `to` is excluded, and an empty bound is no bound */
   struct hash128 digest;
-  dw_bytes entries, text, frame;
+  dw_bytes entries, text, frame, disagreement;
 };
 
 int link_message_encode(const struct link_message *, struct buf *out); /* appends. Errors: DW_NO_MEMORY */

@@ -149,7 +149,7 @@ static struct link_message hello(struct link_puller *p) {
   engine_identity(p->opt.engine, &self);
   return (struct link_message){.type = LINK_HELLO,
                                .version = LINK_PROTOCOL,
-                               .flags = LINK_CHECKS_ERASURES | LINK_DECOMPRESSES |
+                               .flags = LINK_CHECKS_ERASURES | LINK_DECOMPRESSES | LINK_ACCEPTS_PART |
                                         (p->place.has_position ? LINK_HAS_POSITION : 0),
                                .cluster = self.cluster_id,
                                .name = {p->summary.name, strlen(p->summary.name)},
@@ -215,7 +215,8 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   char source[DW_LINK_NAME_BYTES];
   reply_copy_printable(source, sizeof source, m->name);
   struct merge_origin_bytes origin;
-  if (m->origin.size != sizeof origin) return dw_fail(DW_CORRUPT, "a link message is damaged");
+  if (m->origin.size != sizeof origin || (m->disagreement.size && !(m->flags & LINK_HAS_POSITION)))
+    return dw_fail(DW_CORRUPT, "a link message is damaged");
   memcpy(&origin, m->origin.data, sizeof origin);
   if (get_u64(p->place.origin.cluster) && get_u64(p->place.origin.cluster) != get_u64(origin.cluster))
     return stop(p, dw_fail(DW_DIVERGED,
@@ -231,6 +232,8 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                                         .history = m->history,
                                         .source_lsn = m->position.lsn,
                                         .source_lost_commits = m->flags & LINK_LOST_COMMITS,
+                                        .families = p->summary.families,
+                                        .held = m->disagreement.size ? &m->position : NULL,
                                         .epoch = p->epoch,
                                         .wake = p->opt.wake,
                                         .arg = p->opt.arg};
@@ -240,6 +243,8 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   note_time(p, m->time, 0);
   p->must_write = p->place.has_position && memcmp(&origin, &p->place.origin, sizeof origin) != 0;
   memcpy(r->source, source, sizeof source);
+  reply_copy_printable(r->disagreement, sizeof r->disagreement, m->disagreement);
+  r->held_lsn = m->position.lsn;
   r->connections++;
   r->end_lsn = m->position.lsn;
   r->merged_lsn = p->written_lsn = m->flags & LINK_HAS_POSITION ? m->position.lsn : 0;

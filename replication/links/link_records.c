@@ -71,6 +71,7 @@ int link_records_of_commit(const struct wal_commit *c, dw_lsn lsn, uint64_t tag,
     const size_t head = value_head_bytes(tag, op.val, op.vlen);
     const struct link_entry entry = {{op.key + 1, op.klen - 1}, {op.val + head, op.vlen - head}};
     if (!link_record_matches(p, entry.key, &key) || !merge_filter_needs(known->at_start, key, entry.record)) continue;
+    if (known->disagreement && merge_disagreement_covers(known->disagreement, key)) continue;
     if (known->sent && !merge_filter_needs(known->sent, key, entry.record)) continue;
     rc = erasure_filter_merge_record(erasures, (struct slice){entry.key.data, entry.key.size},
                                      (struct slice){entry.record.data, entry.record.size}, lsn, &erased);

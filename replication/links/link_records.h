@@ -16,9 +16,10 @@ bool link_record_matches(const struct link_prefixes *, dw_bytes record_key, stru
 
 /* What a puller is known to have. */
 struct link_known {
-  dw_bytes origin;               /* its current origin. It has all records that it has sent under this one */
-  struct merge_filter *at_start; /* its origin and its progress in LINK_HELLO */
-  struct merge_filter *sent;     /* its origin and the last progress that it was sent; may be NULL */
+  dw_bytes origin;                         /* its current origin. It has all records that it has sent under this one */
+  struct merge_filter *at_start;           /* its origin and its progress in LINK_HELLO */
+  struct merge_filter *sent;               /* its origin and the last progress that it was sent; may be NULL */
+  struct merge_disagreement *disagreement; /* the keys for which it has other rules, or NULL */
 };
 
 /* Appends the last record of each key of a commit that is within the prefixes and that the puller lacks, unless it

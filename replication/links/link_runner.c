@@ -54,6 +54,16 @@ static bool is_connected(const struct link_report *report) {
   return report->state >= DW_LINK_SNAPSHOT && report->state <= DW_LINK_STREAMING;
 }
 
+/* A link that leaves out some keys needs an operator, and falls behind with those keys. Requires mu. */
+static struct link_report report_for_all_keys(const struct link_runner *r) {
+  struct link_report report = r->report;
+  if (!report.disagreement[0]) return report;
+  if (is_connected(&report)) report.state = DW_LINK_STOPPED;
+  report.merged_lsn = report.held_lsn;
+  report.current_ns = r->shown.current_ns;
+  return report;
+}
+
 /* `error` is the message of `rc`, or empty. Each change of it is logged once. */
 static void publish(struct link_runner *r, int rc, const char *error) {
   const bool behind = link_report_is_behind(&r->report, env_mono_ns(engine_env(r->e)));
@@ -65,12 +75,12 @@ static void publish(struct link_runner *r, int rc, const char *error) {
   }
   pthread_mutex_lock(&r->mu);
   const bool is_new = strncmp(r->error, error, sizeof r->error - 1) != 0;
-  r->shown = r->report;
+  const struct link_report shown = r->shown = report_for_all_keys(r);
   if (is_new) snprintf(r->error, sizeof r->error, "%.*s", (int)sizeof r->error - 1, error);
   pthread_mutex_unlock(&r->mu);
   if (is_new && error[0])
     engine_log(r->e, rc == DW_STALE ? DW_LOG_INFO : DW_LOG_WARN, "link %s %s: %s", r->name,
-               r->report.state == DW_LINK_STOPPED ? "has stopped" : "is not connected", error);
+               shown.state == DW_LINK_STOPPED ? "has stopped" : "is not connected", error);
 }
 
 void link_runner_describe(struct link_runner *r, dw_link *l) {
@@ -168,7 +178,7 @@ static int turn(struct session *c) {
   }
   int rc = link_puller_step(c->puller, now, &due_ns);
   if (rc || (rc = send_requests(c))) return rc;
-  if (is_connected(&r->report) && !r->report.cannot_merge) publish(r, DW_OK, "");
+  if (is_connected(&r->report) && !r->report.cannot_merge) publish(r, DW_OK, r->report.disagreement);
   const uint64_t yield_ns = yield_until_ns(r, now);
   const bool receives = !yield_ns && link_puller_wants_input(c->puller);
   if (!receives) c->socket.heard_ns = now;

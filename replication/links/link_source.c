@@ -42,7 +42,9 @@ struct link_source {
   struct link_message hello; /* of the puller */
   struct link_prefixes prefixes;
   struct link_known known;
-  dw_lsn first_lost_lsn; /* as for merge_link_prefixes, if the prefixes are not linked yet */
+  struct dw_message disagreement; /* describes the one in `known` */
+  struct buf compared_rules;      /* of this cluster, when that was found */
+  dw_lsn first_lost_lsn;          /* as for merge_link_prefixes, if the prefixes are not linked yet */
 
   dw_snapshot *snapshot; /* while ranges are compared */
   struct buf request_bytes;
@@ -102,6 +104,8 @@ void link_source_destroy(struct link_source *s) {
   erasure_filter_destroy(s->erasure_filter);
   merge_filter_destroy(s->known.at_start);
   merge_filter_destroy(s->known.sent);
+  merge_disagreement_destroy(s->known.disagreement);
+  buf_free(&s->compared_rules);
   merge_summary_free(&s->summary);
   link_compression_free(&s->compression);
   buf_free(&s->hello_bytes);
@@ -157,17 +161,33 @@ static void enable_done(void *arg, int rc, dw_lsn lsn) {
   free(arg);
 }
 
-static int compare_rules(struct link_source *s) {
+static int compare_rules(struct link_source *s, struct merge_disagreement **disagreement) {
   char puller[DW_CLUSTER_NAME_BYTES];
   reply_copy_printable(puller, sizeof puller, s->hello.name);
-  return permanent(s, merge_rules_compare(s->summary.name, link_bytes_of(&s->summary.rules), puller, s->hello.rules));
+  return merge_rules_compare(s->summary.name, link_bytes_of(&s->summary.rules), puller, s->hello.rules, disagreement);
+}
+
+/* One connection always leaves out the same keys, so a new or changed disagreement ends it. */
+static int check_rules(struct link_source *s) {
+  const dw_bytes rules = link_bytes_of(&s->summary.rules);
+  if (!(s->hello.flags & LINK_ACCEPTS_PART)) return permanent(s, compare_rules(s, NULL));
+  if (s->known.disagreement)
+    return link_bytes_equal(rules, link_bytes_of(&s->compared_rules))
+               ? DW_OK
+               : dw_fail(DW_STALE, "this cluster's merge rules have changed");
+  if (s->stage != WELCOMING) return compare_rules(s, NULL);
+  const int rc = compare_rules(s, &s->known.disagreement);
+  if (!s->known.disagreement) return permanent(s, rc);
+  dw_fail_prefix(rc, "only keys with matching rules still arrive");
+  s->disagreement = dw_error_keep();
+  return link_bytes_keep(&s->compared_rules, rules);
 }
 
 /* The source of a one-way link has no link of its own that would make it keep merge records. The puller tries again
  * until it does. Linking cannot be undone, so a link that could not work links nothing. */
 static int start_keeping_records(struct link_source *s) {
   const struct dw_message not_ready = dw_error_keep();
-  int rc = compare_rules(s);
+  int rc = permanent(s, compare_rules(s, NULL));
   if (rc || (rc = merge_check_existing_keys(s->e, link_merge_prefixes(&s->prefixes))))
     return rc == DW_INVALID ? permanent(s, rc) : rc;
   struct enable_write *w = malloc(sizeof *w);
@@ -194,11 +214,12 @@ static int read_summary(struct link_source *s, uint64_t now_ns, dw_snapshot **sn
   if (rc == DW_OK) rc = merge_summary_read(s->e, *snapshot, link_merge_prefixes(&s->prefixes), &s->summary);
   if (rc) return rc == DW_NOT_FOUND ? start_keeping_records(s) : rc;
   if (!s->export.start_lsn) s->export.start_lsn = at->lsn;
-  if ((rc = erasures_export(s->e, *snapshot, &s->export, queue_erasure, &s->erasures))) return rc;
   s->summary_lsn = at->lsn;
   s->summary_ns = now_ns;
+  /* The progress and the erasures are valid only after all earlier records. */
+  if ((rc = check_rules(s)) || s->known.disagreement) return rc;
   s->summary_unsent = !link_bytes_equal(link_bytes_of(&s->summary.progress), link_bytes_of(&s->sent_progress));
-  return compare_rules(s);
+  return erasures_export(s->e, *snapshot, &s->export, queue_erasure, &s->erasures);
 }
 
 /* Returns DW_NOT_FOUND if this cluster has had deletes from a snapshot that the puller lacked when it connected. */
@@ -344,7 +365,9 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
   if (rc == DW_OK) rc = read_summary(s, now_ns, &s->snapshot, &now);
   if (rc == DW_OK) rc = write_history(s, &s->entries);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
+  if (rc && s->known.disagreement) return permanent(s, compare_rules(s, NULL));
   *m = (struct link_message){.type = LINK_WELCOME,
+                             .disagreement = {s->disagreement.text, strlen(s->disagreement.text)},
                              .flags = s->export.has_lost_commits ? LINK_LOST_COMMITS : 0,
                              .cluster = self.cluster_id,
                              .name = {s->summary.name, strlen(s->summary.name)},

@@ -42,7 +42,8 @@ struct link_writer {
   struct buf prefix_bytes;
   struct merge_filter *snapshot_progress; /* may be NULL */
   struct link_prefixes prefixes;
-  uint64_t epoch;
+  uint64_t epoch, families;
+  bool holds_position;
   dw_lsn source_lsn, reached_lsn; /* as for link_age_update */
   bool source_lost_commits;       /* as in struct erasure_arrival */
   struct erasure_link *erasures;
@@ -108,6 +109,9 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   w->source_lost_commits = o->source_lost_commits;
   w->reached_lsn = o->place.position.lsn;
   w->place.origin = o->origin;
+  w->families = o->families;
+  w->holds_position = o->held != NULL;
+  if (o->held) w->place.position = *o->held;
   w->accepted = o->place.sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
   *out = w;
@@ -215,7 +219,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
       stored.sequence > w->accepted || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
   w->accepted = write->place.sequence;
-  if ((rc = merge_check_source(v, write->place.origin))) return rc;
+  if ((rc = merge_check_source(v, write->place.origin)) || (rc = merge_check_families(v, w->families))) return rc;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);
@@ -229,7 +233,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
     return link_place_put(out, w->name, &stored);
   }
   stored = write->place;
-  stored.stored_ms = write_view_now_ms(v);
+  if (!w->holds_position) stored.stored_ms = write_view_now_ms(v);
   stored.age = age;
   return rc ? rc : link_place_put(out, w->name, &stored);
 }
@@ -292,7 +296,7 @@ int link_writer_submit(struct link_writer *w) {
   if (!is_long(write)) write->prefetched = prefetch_records(w);
   write->place.sequence++;
   write->place.has_position = w->next.has_position;
-  write->place.position = w->next.position;
+  if (!w->holds_position) write->place.position = w->next.position;
   pthread_mutex_lock(&w->mu);
   w->references++;
   pthread_mutex_unlock(&w->mu);
@@ -313,7 +317,7 @@ int link_writer_submit(struct link_writer *w) {
     return rc;
   }
   w->place = write->place;
-  w->next = (struct link_batch){.has_position = w->place.has_position, .position = w->place.position};
+  w->next = (struct link_batch){.has_position = w->place.has_position, .position = w->next.position};
   w->count++;
   return DW_OK;
 }

@@ -27,7 +27,9 @@ struct link_writer_options {
   dw_bytes history;                 /* from its WELCOME */
   dw_lsn source_lsn;                /* likewise: the position of the snapshot, or from which the stream goes on */
   bool source_lost_commits;         /* likewise */
-  uint64_t epoch;                   /* writes fail in any other epoch */
+  uint64_t families;                /* of the summary in HELLO */
+  const dw_position *held; /* if the source leaves out some keys, the position to store instead of later ones */
+  uint64_t epoch;          /* writes fail in any other epoch */
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);
   void *arg;

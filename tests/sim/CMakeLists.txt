@@ -69,6 +69,8 @@ dw_sim_test(long_writes 55000001 ${collection_seeds})
 dw_sim_test(long_writes_feed 65000001 ${collection_seeds})
 # The seeds from 70000000 on run three linked clusters.
 dw_sim_test(links 70000001 ${link_seeds})
+math(EXPR rule_seeds "(${link_seeds} + 3) / 4")
+dw_sim_test(links_rule_changes 75000001 ${rule_seeds})
 # In these two, one cluster keeps a tombstone that the others have dropped.
 dw_sim_test(links_preferred_tombstone 70000994 1)
 dw_sim_test(links_resolved_tombstone 70004033 1)

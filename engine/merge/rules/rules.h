@@ -21,6 +21,11 @@ struct merge_rule {
   uint64_t cluster; /* the preferred cluster, the home, or the cluster that runs the resolver */
 };
 
+/* Rules of one family use the same records. */
+static inline enum merge_rule_kind merge_rule_family(enum merge_rule_kind kind) {
+  return kind == MERGE_PREFER || kind == MERGE_HOME || kind == MERGE_SCRIPT ? MERGE_LWW : kind;
+}
+
 /* A local write may not move a counter further from 0 than this. The margin keeps the sum within 64 bits when up to 15
  * clusters write concurrently. */
 #define MERGE_COUNTER_MAX ((int64_t)1 << 58)
@@ -63,6 +68,9 @@ int merge_update(struct merge_record *, const struct merge_rule *, const struct 
  * to it by other means reaches the others. */
 int merge_touch(struct merge_record *, const struct merge_writer *);
 
+/* Drops all versions and cancels all sums, without a write. */
+void merge_cancel_all(struct merge_record *);
+
 /* ---- the visible value ----------------------------------------------------------------------------- */
 
 #define MERGE_NUMBER_BYTES 21u
@@ -88,6 +96,10 @@ const struct merge_entry *merge_next_new_loser(const struct merge_record *before
                                                const struct merge_rule *, uint32_t *at);
 /* Returns true if the record has concurrent versions that differ, counting tombstones. */
 bool merge_has_conflict(const struct merge_record *, const struct merge_rule *);
+
+/* Returns true if the record keeps its meaning under a rule of another family. That holds for a deleted key, and for an
+ * integer without increments or conflicts that becomes a counter or stops being one. */
+bool merge_survives_change(const struct merge_record *, const struct merge_rule *from, const struct merge_rule *to);
 
 /* ---- garbage collection ---------------------------------------------------------------------------- */
 

@@ -14,7 +14,7 @@ static void drop_versions(struct merge_record *r) {
   for (uint32_t i = 0; i < r->entries_n; i++) merge_entry_drop_version(&r->entries[i]);
 }
 
-static void cancel_everything(struct merge_record *r) {
+void merge_cancel_all(struct merge_record *r) {
   drop_versions(r);
   for (uint32_t i = 0; i < r->sums_n; i++) sum_cancel(&r->sums[i]);
 }
@@ -73,7 +73,7 @@ static int overwrite(struct merge_record *r, const struct merge_rule *rule, cons
   const uint64_t time = write_time(r, w);
   struct merge_entry *e = note_write(r, w);
   if (!e) return DW_NO_MEMORY;
-  cancel_everything(r);
+  merge_cancel_all(r);
   /* An expired counter keeps its expiry time, so that increments from before it expired do not revive it. */
   if (u->kind == MERGE_EXPIRE) return DW_OK;
   const bool put = u->kind == MERGE_PUT;
@@ -124,7 +124,7 @@ static int add_to_counter(struct merge_record *r, const struct merge_rule *rule,
     r->deadline_time = write_time(r, w);
     r->deadline_ms = u->deadline_ms;
   }
-  if (expired) cancel_everything(r);
+  if (expired) merge_cancel_all(r);
   return merge_add_step(r, w, MERGE_ACCOUNT_COUNTER, (uint64_t)u->delta);
 }
 
@@ -217,7 +217,7 @@ bool merge_drop_obsolete(struct merge_record *r, const struct merge_rule *rule) 
   }
   if (rule->kind != MERGE_BOUNDED || winner->kind != MERGE_TOMBSTONE || merge_number(r, rule)) return changed;
   for (uint32_t i = 0; i < r->sums_n; i++) changed |= sum_counts(&r->sums[i]);
-  if (changed) cancel_everything(r);
+  if (changed) merge_cancel_all(r);
   return changed;
 }
 

@@ -97,6 +97,21 @@ bool merge_has_conflict(const struct merge_record *r, const struct merge_rule *r
   return false;
 }
 
+static bool takes_any_integer(const struct merge_rule *rule) {
+  return rule->kind == MERGE_COUNTER || merge_rule_family(rule->kind) == MERGE_LWW;
+}
+
+bool merge_survives_change(const struct merge_record *r, const struct merge_rule *from, const struct merge_rule *to) {
+  struct merge_visible before, after;
+  int64_t number;
+  merge_visible(r, from, &before);
+  merge_visible(r, to, &after);
+  if (!before.exists && !after.exists) return true;
+  if (!takes_any_integer(from) || !takes_any_integer(to) || !before.source || merge_has_conflict(r, from)) return false;
+  return before.deadline_ms == after.deadline_ms && counter_parse((const char *)before.value, before.vlen, &number) &&
+         number >= -MERGE_COUNTER_MAX && number <= MERGE_COUNTER_MAX;
+}
+
 /* A record keeps the folded sums, cancelled, until all clusters have the fold. A write that arrives after that comes
  * from a cluster that has lost the steps or never had them. */
 static bool saw_folded_steps(const struct merge_record *writer, const struct merge_record *folded,

@@ -1,7 +1,11 @@
 /* `dabbawal merge` manages the cluster's name, merge rules and resolvers, and shows the shares of a stock. */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "dabbawal_links.h"
+#include "replication/cli/connect_options.h"
+#include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/links/records.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
@@ -13,7 +17,9 @@ typedef unsigned long long ull;
 
 static struct {
   const char *db;
-  bool force;
+  const char *also[DW_MAX_LINKS];
+  size_t also_count;
+  bool force, dry_run;
 } flag;
 
 /* ---- changes --------------------------------------------------------------------------------------- */
@@ -21,6 +27,40 @@ static struct {
 static int forward_with_force(struct cli_call *c) {
   if (flag.force) c->word[c->count++] = "FORCE";
   return cli_forward(c);
+}
+
+/* Cluster 0 is NODE's, and the others are those of --also. */
+static int send_rule(const struct cli_call *c, size_t cluster, bool dry_run) {
+  const char *text = cluster ? flag.also[cluster - 1] : c->word[0], *login = cluster ? strchr(text, '=') : NULL;
+  const char *words[7] = {"DW.MERGE", "SET", c->word[1], c->word[2], flag.force ? "FORCE" : NULL};
+  struct feed_nodes nodes;
+  char *node = strndup(text, login ? (size_t)(login - text) : strlen(text));
+  if (!node) return dw_fail_nomem(strlen(text));
+  words[flag.force ? 5 : 4] = dry_run ? "DRYRUN" : NULL;
+  int rc = cli_access_use(login ? login + 1 : NULL);
+  if (rc == DW_OK && (rc = feed_nodes_init(&nodes, node)) == DW_OK) {
+    rc = feed_nodes_write(&nodes, 0, words);
+    feed_nodes_free(&nodes);
+  }
+  if (rc == DW_OK && !dry_run) printf("%s: OK\n", node);
+  free(node);
+  return rc;
+}
+
+/* All clusters check the rule first, so that one refusal leaves them in agreement. */
+static int set_rule(struct cli_call *c) {
+  if (!flag.also_count && !flag.dry_run) return forward_with_force(c);
+  if (flag.also_count > DW_MAX_LINKS)
+    return cli_fail(c->name, EXIT_CONFIG, "--also can be given at most %u times", DW_MAX_LINKS);
+  for (size_t i = 0; i <= flag.also_count; i++)
+    if (send_rule(c, i, true)) return cli_fail(c->name, EXIT_RUNTIME, "no cluster was changed: %s", dw_last_error());
+  for (size_t i = 0; i <= flag.also_count && !flag.dry_run; i++)
+    if (send_rule(c, i, false))
+      return cli_fail(c->name, EXIT_RUNTIME,
+                      "%s. The clusters may now have different rules; fix this error and run the command again",
+                      dw_last_error());
+  if (flag.dry_run) puts("the rule can be set");
+  return EXIT_OK;
 }
 
 static int set_resolver(struct cli_call *c) {
@@ -84,12 +124,16 @@ cli_table cli_merge = {
   {"merge", "name", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "name the cluster, before it is linked",
    "Sets the name by which rules and other clusters refer to NODE's cluster." TO_PRIMARY, NO_FLAGS,
    .data = WORDS("DW.MERGE", "NAME"), .family = &family},
-  {"merge", "set", "NODE PREFIX RULE", 3, 3, forward_with_force, CLI_ACTS | CLI_DIALS,
+  {"merge", "set", "NODE PREFIX RULE", 3, 3, set_rule, CLI_ACTS | CLI_DIALS,
    "set how concurrent writes are merged",
    "Sets the rule for the linked keys that begin with PREFIX. RULE is lww, prefer:CLUSTER, home:CLUSTER, counter, set, "
    "hash, bounded or script:CLUSTER. Set the same rules in all clusters. To move a home, set the new rule only in the "
    "current home." TO_PRIMARY,
-   FLAGS(SWITCH("--force", flag.force, "move a home whose cluster is lost; writes that only it has may then conflict")),
+   FLAGS(SWITCH("--force", flag.force, "move a home whose cluster is lost, or name a home that is not linked yet. "
+                "Writes that only the old home has may then conflict"),
+         REPEATED("--also", "NODE[=DIR]", flag.also, flag.also_count, "set the rule in this cluster too, if all accept "
+                  "it. DIR has its login: the files user and password, and those of --tls-dir. Can be repeated"),
+         SWITCH("--dry-run", flag.dry_run, "only check whether the rule can be set")),
    .data = WORDS("DW.MERGE", "SET")},
   {"merge", "remove", "NODE PREFIX", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "remove a merge rule",
    "Removes the rule for exactly this prefix. The rule of a shorter prefix, or lww, then applies." TO_PRIMARY, NO_FLAGS,

@@ -131,6 +131,7 @@ struct message {
 };
 
 struct linked_link {
+  bool is_partial; /* the rules differ, so `snapshot` is the position of the last message */
   struct cluster *from, *to;
   unsigned groups;
   char name[4];
@@ -175,8 +176,12 @@ struct linked_world {
   bool collected_early;
 };
 
+static inline bool links_change_rules(const struct linked_world *w) {
+  return w->seed >= 75000000;
+}
+
 static inline bool links_send_time(const struct linked_world *w) {
-  return w->seed % 2 == 0;
+  return w->seed % 2 == 0 || links_change_rules(w);
 }
 
 /* sim_links_world.c */
@@ -217,6 +222,7 @@ void links_primary_stops(struct cluster *);
 void clients_make_items(struct linked_world *);
 void clients_set_up(struct cluster *);
 void clients_write(struct cluster *);
+void clients_set_rule(struct cluster *, bool differs);
 void clients_move_home(struct cluster *);
 void clients_delete_all(struct cluster *);
 int clients_resolve(void *world, const dw_merge_conflict *, dw_merge_version *result);

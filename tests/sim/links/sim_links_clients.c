@@ -198,7 +198,7 @@ void clients_delete_all(struct cluster *c) {
 
 /* ---- settings -------------------------------------------------------------------------------------- */
 
-static void home_moved(void *change, int rc, dw_lsn lsn) {
+static void rule_changed(void *change, int rc, dw_lsn lsn) {
   (void)rc, (void)lsn;
   free(change);
 }
@@ -212,10 +212,19 @@ void clients_move_home(struct cluster *c) {
   if (!cluster_engine(c) || !(c->writes & w->clusters[to].writes & 1)) return;
   if (w->home_moves++ && w->restores) return;
   struct merge_rule_change *change = malloc(sizeof *change);
-  *change = (struct merge_rule_change){{"kao", 3}, rules[to], 0};
+  *change = (struct merge_rule_change){.prefix = {"kao", 3}, .rule = rules[to]};
   links_trace(w, c, "the rule of kao is set to %s", rules[to]);
   MUST(c, conditional_write_async(cluster_engine(c), NULL, NULL, &(struct conditional_write){merge_decide_rule, change},
-                                  true, home_moved, change));
+                                  true, rule_changed, change));
+}
+
+/* The model need not know of this change, because a rule that prefers no existing cluster merges like lww. */
+void clients_set_rule(struct cluster *c, bool differs) {
+  struct merge_rule_change *change = malloc(sizeof *change);
+  *change = (struct merge_rule_change){.prefix = {"kal", 3}, .rule = differs ? "prefer:nobody" : "lww"};
+  links_trace(c->w, c, "the rule of kal is set to %s", change->rule);
+  MUST(c, conditional_write_async(cluster_engine(c), NULL, NULL, &(struct conditional_write){merge_decide_rule, change},
+                                  true, rule_changed, change));
 }
 
 static int put_ballast(void *arg, struct write_view *v, dw_batch *out) {
@@ -245,7 +254,8 @@ void clients_set_up(struct cluster *c) {
   for (unsigned i = 0; i < ITEMS; i++) {
     const struct item *item = &w->items[i];
     const struct change x = {item->rule == MERGE_BOUNDED ? INCREMENT : PUT, i, ++w->last_value, 0};
-    cluster_write_now(c, merge_decide_rule, &(struct merge_rule_change){{item->key, 3}, rules[item->rule], 0});
+    cluster_write_now(c, merge_decide_rule,
+                      &(struct merge_rule_change){.prefix = {item->key, 3}, .rule = rules[item->rule]});
     if (may_write(c, i) && item->rule != MERGE_HOME && rng_percent(&w->r_work, 15)) submit(c, &x, 1);
   }
   if (w->ballast && c->index == 1) cluster_write_now(c, put_ballast, NULL);

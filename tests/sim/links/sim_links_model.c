@@ -59,7 +59,7 @@ static void parse_place(const struct cluster *c, struct slice name, const uint8_
   for (struct linked_link *l = c->w->links; l < c->w->links + c->w->links_n; l++)
     if (l->to == c && slice_equal(name, (struct slice){(const uint8_t *)l->name, strlen(l->name)})) out->link = l;
   if (!get_u64(place + 8)) out->link = NULL; /* the settings have changed */
-  out->has_position = place[16];
+  out->has_position = place[16] && !(out->link && out->link->is_partial);
   out->position = (dw_position){.lsn = get_u64(place + 33), .epoch = get_u64(place + 41)};
 }
 
@@ -157,7 +157,8 @@ static void read_background_write(struct cluster *c, const struct contents *in, 
   }
 }
 
-/* Until a snapshot is complete, it has delivered only the records that it has changed. */
+/* While the rules differ, or until a snapshot is complete, a link has delivered only the records that it has changed.
+ */
 static void read_merge(struct cluster *c, const struct contents *in) {
   const struct linked_link *l = in->link;
   const struct commit *source = in->has_position ? model_find_commit(l->from, &in->position) : l->snapshot;

@@ -86,7 +86,7 @@ void link_replace(struct linked_link *l) {
 
 static void fail(struct linked_link *l) {
   links_trace(l->to->w, l->to, "link %s: %s", l->name, dw_last_error());
-  if (l->report.state == DW_LINK_STOPPED)
+  if (l->report.state == DW_LINK_STOPPED && !links_change_rules(l->to->w))
     links_violation(l->to->w, l->to, "links keep running", "link %s has stopped: %s", l->name, dw_last_error());
   link_disconnect(l);
 }
@@ -129,11 +129,13 @@ static bool may_receive(struct linked_link *l) {
   struct link_message m;
   if (!has_arrived(l, l->answers) || !link_puller_wants_input(l->puller)) return false;
   MUST(l->to, link_message_decode(l->answers->bytes.data, l->answers->bytes.len, &m));
-  if (m.type != LINK_WELCOME) return true;
+  if (m.type != LINK_WELCOME && !(m.type == LINK_CHANGES && l->is_partial)) return true;
   if (cluster_engine(l->to)->writers.queue.head) return false;
+  l->snapshot = model_find_commit(l->from, &m.position);
+  if (m.type == LINK_CHANGES) return true;
+  l->is_partial = m.disagreement.size != 0;
   links_trace(l->to->w, l->to, "link %s %s at LSN %llu", l->name,
               m.flags & LINK_HAS_POSITION ? "continues" : "takes a snapshot", (unsigned long long)m.position.lsn);
-  l->snapshot = model_find_commit(l->from, &m.position);
   l->to->w->stats->linked_snapshots += !(m.flags & LINK_HAS_POSITION);
   return true;
 }

@@ -147,6 +147,8 @@ static void inject_fault(struct linked_world *w) {
     (c->backup.commit && rng_percent(r, 70) ? cluster_restore : cluster_back_up)(c);
   } else if (kind == 10) {
     clients_move_home(c);
+  } else if (links_change_rules(w)) {
+    clients_set_rule(c, rng_percent(r, 50));
   }
 }
 
@@ -183,7 +185,8 @@ static void settle(struct linked_world *w) {
     step(w, n % 10 ? 0 : 1000000);
     if (w->commits != commits) quiet_since = w->now;
     EACH_LINK(l, w) {
-      if (l->report.state == DW_LINK_STREAMING && l->report.merged_lsn >= l->from->head->lsn) continue;
+      if (l->report.state == DW_LINK_STREAMING && l->report.merged_lsn >= l->from->head->lsn && !l->is_partial)
+        continue;
       quiet_since = w->now;
       if (w->now > patience)
         links_violation(w, l->to, "liveness", "link %s is in state %d at LSN %llu of %llu", l->name,
@@ -213,6 +216,9 @@ static void heal(struct linked_world *w) {
   links_trace(w, NULL, "the faults end");
   EACH_CLUSTER(c, w) c->down_until = c->follower_stalled_until = 0;
   EACH_LINK(l, w) l->cut_until = 0;
+  if (!links_change_rules(w)) return;
+  run(w, 50, false);
+  EACH_CLUSTER(c, w) clients_set_rule(c, false);
 }
 
 static void check_end(struct linked_world *w) {

@@ -19,9 +19,15 @@ static int set_name(struct admin_call *call) {
 }
 
 static int set_rule(struct admin_call *call) {
-  const bool force = call->cmd.argc == 5 && cmd_is(&call->cmd, 4, "FORCE");
-  if (call->cmd.argc > 4 && !force) return dw_fail(DW_INVALID, "syntax error");
-  return dw_merge_set_rule(call->e, call->cmd.argv[2], call->cmd.argl[2], text(call, 3), force ? DW_MERGE_FORCE : 0);
+  unsigned flags = 0;
+  for (size_t i = 4; i < call->cmd.argc; i++) {
+    const unsigned flag = cmd_is(&call->cmd, i, "FORCE")    ? DW_MERGE_FORCE
+                          : cmd_is(&call->cmd, i, "DRYRUN") ? DW_MERGE_DRY_RUN
+                                                            : 0;
+    if (!(flag & ~flags)) return dw_fail(DW_INVALID, "syntax error");
+    flags |= flag;
+  }
+  return dw_merge_set_rule(call->e, call->cmd.argv[2], call->cmd.argl[2], text(call, 3), flags);
 }
 
 static int remove_rule(struct admin_call *call) {
@@ -66,7 +72,7 @@ static int show_status(struct admin_call *call) {
 }
 
 ADMIN_COMMAND(name_command) = {.run = set_name, .audited_args = 1, SETTING};
-ADMIN_COMMAND(set_command) = {.run = set_rule, .audited_args = 3, SETTING};
+ADMIN_COMMAND(set_command) = {.run = set_rule, .audited_args = 4, SETTING};
 ADMIN_COMMAND(remove_command) = {.run = remove_rule, .audited_args = 1, SETTING};
 ADMIN_COMMAND(forget_command) = {.run = forget_cluster, .audited_args = 2, SETTING};
 ADMIN_COMMAND(rules_command) = {.run = list_rules, REPORT};
@@ -112,7 +118,7 @@ ADMIN_COMMAND(list_command) = {.run = list_scripts, REPORT};
 /* clang-format off */
 static const struct subcommand merge_subs[] = {
     {"name", 3, ADMIN_CHANGE, name_command, "<name>", "Names this cluster, before it is linked. Send it to the primary.", 0},
-    {"set", -4, ADMIN_CHANGE, set_command, "<prefix> <rule> [FORCE]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded or script:CLUSTER. Only the current home can move a home, unless FORCE is given. Send it to the primary.", 0},
+    {"set", -4, ADMIN_CHANGE, set_command, "<prefix> <rule> [FORCE] [DRYRUN]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded or script:CLUSTER. Only the current home can move a home, and a home must be a known cluster, unless FORCE is given. DRYRUN only checks the change. Send it to the primary.", 0},
     {"remove", 3, ADMIN_CHANGE, remove_command, "<prefix>", "Removes the rule for exactly this prefix. Send it to the primary.", 0},
     {"forget", -3, ADMIN_CHANGE, forget_command, "<cluster> [FORCE]", "Takes another cluster out for good. This cluster inherits its `bounded` shares, which needs FORCE because it can oversell. Send it to the primary of one cluster.", 0},
     {"list", 2, PERM_MONITOR, rules_command, "", "Returns each rule's prefix, text and version.", 0},

@@ -438,7 +438,7 @@ START_TEST(what_a_rule_cannot_merge_is_refused) {
   FAILS(dw_merge_set_rule(engines[A], TEXT("x1"), "counter", 0), DW_INVALID, "x1");
   OK(dw_merge_set_rule(engines[A], TEXT("x1"), "prefer:b", 0));
   struct transfer t[] = {read_from(A), read_from(B)};
-  FAILS(merge_rules_compare("b", bytes_of_buf(&t[B].summary.rules), "a", bytes_of_buf(&t[A].summary.rules)),
+  FAILS(merge_rules_compare("b", bytes_of_buf(&t[B].summary.rules), "a", bytes_of_buf(&t[A].summary.rules), NULL),
         DW_CONFLICT, "a has prefer:b (version 1), but b has lww");
   deliver(C, &t[A]);
   deliver(C, &t[B]);
@@ -959,6 +959,18 @@ START_TEST(one_cluster_inherits_the_shares_of_a_forgotten_one) {
 }
 END_TEST
 
+START_TEST(a_write_after_the_scan_must_fit_the_new_rule_too) {
+  struct merge_rule_change change = {.prefix = {TEXT("xnew")}, .rule = "counter"};
+  const struct conditional_write write = {merge_decide_rule, &change};
+  FAILS(conditional_write(engines[A], NULL, NULL, &write, NULL), DW_CONFLICT, "were checked");
+  OK(merge_scan_for_rule(engines[A], &change));
+  OK(dw_put(engines[A], NULL, TEXT("xnew1"), TEXT("text"), NULL));
+  FAILS(conditional_write(engines[A], NULL, NULL, &write, NULL), DW_INVALID, "xnew1");
+  OK(dw_put(engines[A], NULL, TEXT("xnew1"), TEXT("1"), NULL));
+  OK(conditional_write(engines[A], NULL, NULL, &write, NULL));
+}
+END_TEST
+
 static int decide_check_c(void *arg, struct write_view *v, dw_batch *out) {
   struct merge_origin_bytes origin = {0};
   (void)arg, (void)out;
@@ -1100,6 +1112,7 @@ int main(void) {
   tcase_add_test(t, a_ttl_travels_and_its_expiry_leaves_no_record);
   tcase_add_test(t, a_flush_deletes_what_the_cluster_has_seen);
   tcase_add_test(t, a_tombstone_waits_for_all_and_a_late_copy_does_not_revive_the_key);
+  tcase_add_test(t, a_write_after_the_scan_must_fit_the_new_rule_too);
   tcase_add_test(t, old_origins_are_retired);
   tcase_add_test(t, a_restored_cluster_does_not_count_folded_steps_twice);
   tcase_add_test(t, folded_steps_that_a_set_has_not_seen_are_logged);

@@ -139,7 +139,7 @@ START_TEST(what_arrived_before_a_pause_is_merged_only_after_it) {
 }
 END_TEST
 
-START_TEST(a_rule_that_differs_stops_the_link_before_its_keys_are_sent) {
+START_TEST(a_rule_that_differs_holds_back_only_its_keys) {
   struct pipe p = {.from = east, .to = west};
   OK(dw_link_add(west, NULL, "link", &all_keys));
   catch_up(&p);
@@ -148,11 +148,30 @@ START_TEST(a_rule_that_differs_stops_the_link_before_its_keys_are_sent) {
   set(east, "n:1", "5");
   AWAIT("the refusal", exchange(&p) != DW_OK);
   ck_assert_msg(strstr(dw_last_error(), "the merge rules for the prefix \"n:\" differ"), "%s", dw_last_error());
-  ck_assert(p.report.state == DW_LINK_STOPPED && p.report.changes == before);
+  ck_assert(p.report.changes == before);
+  disconnect(&p);
+  set(east, "other", "1");
+  catch_up(&p);
+  ck_assert(holds(west, "other", "1") && p.report.changes == before + 1 && strstr(p.report.disagreement, "differ"));
   disconnect(&p);
   OK(dw_merge_set_rule(west, "n:", 2, "counter", 0));
   catch_up(&p);
   ck_assert(holds(west, "n:1", "5"));
+  disconnect(&p);
+}
+END_TEST
+
+START_TEST(a_record_that_is_on_its_way_is_not_merged_under_a_new_rule) {
+  struct pipe p = {.from = east, .to = west};
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&p);
+  set(east, "n:1", "text");
+  OK(dw_merge_set_rule(west, "n:", 2, "hash", 0));
+  AWAIT("the end of the connection", exchange(&p) != DW_OK);
+  disconnect(&p);
+  OK(dw_merge_set_rule(west, "n:", 2, "none", 0));
+  catch_up(&p);
+  ck_assert(holds(west, "n:1", "text"));
   disconnect(&p);
 }
 END_TEST
@@ -296,7 +315,8 @@ int main(void) {
   tcase_add_test(t, what_arrived_before_a_pause_is_merged_only_after_it);
   tcase_add_test(t, a_snapshot_deletes_what_the_source_has_forgotten_and_keeps_what_it_never_saw);
   tcase_add_test(t, a_link_does_not_pass_a_snapshot_that_skipped_a_delete);
-  tcase_add_test(t, a_rule_that_differs_stops_the_link_before_its_keys_are_sent);
+  tcase_add_test(t, a_rule_that_differs_holds_back_only_its_keys);
+  tcase_add_test(t, a_record_that_is_on_its_way_is_not_merged_under_a_new_rule);
   tcase_add_test(t, an_interrupted_snapshot_copies_only_the_rest);
   tcase_add_test(t, settings_are_checked_and_limited);
   tcase_add_test(t, a_lower_priority_gets_a_tenth_of_the_time);
