@@ -320,7 +320,7 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   bool cancelled = remove_dropped(m, &own);
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
   /* Such a record is from before a change of the rule, so both clusters have deleted its value. */
-  if (k.has_field != (merge_rule_type(rule) != VALUE_BYTES)) merge_cancel_all(&m->joined);
+  if (!merge_rule_fits(rule, &k)) merge_cancel_all(&m->joined);
   if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
   if (rc == DW_OK && check && (changed || cancelled) && (rc = check(arg, m, &k, &cancelled)) == DW_NOT_FOUND)
     return discard_joined(m, out);

@@ -170,6 +170,7 @@ int merge_key_show(struct write_view *v, dw_batch *out, const struct merge_key *
   const uint8_t ns = database_ns(k->database);
   struct value_head head = {.deadline_ms = shown->deadline_ms};
   int rc = DW_OK;
+  if (!merge_rule_fits(rule, k)) return DW_OK;
   if (k->has_field) return show_field(v, out, k, rule, shown);
   if (!shown->exists) return batch_delete_in(out, ns, k->key.data, k->key.n);
   if (rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED) /* local reservations outlive a merge */
@@ -185,9 +186,7 @@ int merge_key_apply_rule(struct merge *m, struct write_view *v, dw_batch *out, c
   const struct merge_entry *loser;
   struct merge_visible shown;
   struct value_head head = {0};
-  if (k->has_field || rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED ||
-      !merge_has_conflict(&m->record, &rule))
-    return DW_OK;
+  if (k->has_field || merge_rule_family(rule.kind) != MERGE_LWW || !merge_has_conflict(&m->record, &rule)) return DW_OK;
   merge_visible(&m->record, &rule, &shown);
   struct buf value = {0};
   int rc = keyspace_get(&(struct keyspace){.log = v}, database_ns(k->database), k->key, &head, &value);

@@ -34,7 +34,7 @@ static int check_record(const struct check *c, const struct merge_key *k, const 
                  merge_rule_text(merge_rows_match(&c->state->settings, ROW_RULE, k->key)).text,
                  c->before.kind == MERGE_BOUNDED
                      ? "Give all clusters the rule bounded, delete the key, and wait until all of them have the delete"
-                     : "Save its value and delete it, or use a new prefix");
+                     : "Use a new prefix, or save its value in every cluster and then delete it");
 }
 
 static int scan_database(const struct check *c, dw_snapshot *snapshot, unsigned database) {

@@ -218,6 +218,10 @@ static inline struct merge_rule merge_outer_rule(const struct merge_state *s, st
 static inline uint8_t merge_rule_type(struct merge_rule rule) {
   return rule.kind == MERGE_HASH ? VALUE_HASH : rule.kind == MERGE_SET ? VALUE_SET : VALUE_BYTES;
 }
+/* Returns false for a record from before a change of the rule. It says nothing about the key's present value. */
+static inline bool merge_rule_fits(struct merge_rule rule, const struct merge_key *k) {
+  return k->has_field == (merge_rule_type(rule) != VALUE_BYTES);
+}
 struct merge_writer merge_writer_of(struct merge *, struct write_view *);
 /* Loads the key's record into `record`, which is empty if there is none. */
 int merge_key_load(struct merge *, struct write_view *, const struct merge_key *);

@@ -146,7 +146,7 @@ def replace_member(world, region, rng):
 
 @step
 def change_rule(world, region, rng):
-    """multi-primary.md, "Change a rule". The links stop until both regions have the new rule."""
+    """multi-primary.md, "Change a rule". The links hold back the prefix until both regions have the new rule."""
     rule = world.rules["offer:"] = f"prefer:{region.merge_name}" if world.rules["offer:"] == "lww" else "lww"
     region.insist("merge", "set", PRIMARY, f"{LINKED}offer:", rule)
     status_tells_the_truth(world, region)

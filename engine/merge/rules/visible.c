@@ -62,7 +62,9 @@ void merge_visible(const struct merge_record *r, const struct merge_rule *rule, 
   }
   v->exists = true;
   if (rule->kind == MERGE_BOUNDED) return;
-  v->deadline_ms = r->deadline_time && (rule->kind == MERGE_COUNTER || !v->source) ? r->deadline_ms
+  /* A version can be newer only if it was written under another rule. */
+  const bool has_own_deadline = r->deadline_time && !(winner && winner->time > r->deadline_time);
+  v->deadline_ms = has_own_deadline && (rule->kind == MERGE_COUNTER || !v->source) ? r->deadline_ms
                    : winner                                                        ? winner->deadline_ms
                                                                                    : 0;
 }

@@ -53,7 +53,11 @@ static int set_rule(struct cli_call *c) {
   if (flag.also_count > DW_MAX_LINKS)
     return cli_fail(c->name, EXIT_CONFIG, "--also can be given at most %u times", DW_MAX_LINKS);
   for (size_t i = 0; i <= flag.also_count; i++)
-    if (send_rule(c, i, true)) return cli_fail(c->name, EXIT_RUNTIME, "no cluster was changed: %s", dw_last_error());
+    if (send_rule(c, i, true))
+      return cli_fail(c->name, EXIT_RUNTIME,
+                      "no cluster was changed: %s\nTo move a home, or for a cluster with an older release, omit --also "
+                      "and --dry-run.",
+                      dw_last_error());
   for (size_t i = 0; i <= flag.also_count && !flag.dry_run; i++)
     if (send_rule(c, i, false))
       return cli_fail(c->name, EXIT_RUNTIME,

@@ -6,7 +6,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
-from markers import deliver, pull, start_named
+from markers import deliver, pass_tolerance, pull, start_named
 from nodes import dabbawal
 from processes import await_, eventually
 from scenes import PASSWORD, add_user, play, says
@@ -34,15 +34,15 @@ def await_replies(nodes, commands, expected):
 def a_disagreement_holds_back_only_its_prefix(a, b):
     link(a, b)
     set_rule(a, "likes:", "counter")
-    a.call("INCRBY", "likes:1", 5)
-    b.set("likes:1", 100)
+    a.pipeline("INCRBY likes:1 5", "EXPIRE likes:1 9999")
     deliver(a, b)
+    b.set("likes:1", 100)
     deliver(b, a)
     deliver(a, b.kill().start())
     await_link(b, "stopped")
     assert [node.call("GET", "likes:1") for node in (a, b)] == ["5", "100"]
     set_rule(b, "likes:", "counter")
-    await_replies((a, b), ["GET likes:1"], ["105"])
+    await_replies((a, b), ["GET likes:1", "TTL likes:1"], ["105", -1])
     await_link(b, "streaming")
 
 
@@ -58,6 +58,26 @@ def deleting_the_keys_ends_a_disagreement_about_their_type(a, b):
     set_rule(b, "cart:", "hash")
     b.call("HSET", "cart:1", "rice", 2)
     await_replies((a, b), ["HMGET cart:1 tea rice", "SELECT 3", "DBSIZE"], [["1", "2"], "OK", 0])
+
+
+def an_old_conflict_does_not_delete_a_key_of_the_new_type(a, b):
+    link(a, b)
+    a.set("cart:1", "first")
+    deliver(a, b)
+    dabbawal("link", "pause", b.resp, a.name)
+    dabbawal("link", "pause", a.resp, b.name)
+    a.set("cart:1", "loses")
+    pass_tolerance()
+    b.call("DEL", "cart:1")
+    dabbawal("link", "resume", a.resp, b.name)
+    deliver(b, a)
+    set_rule(a, "cart:", "hash")
+    a.call("HSET", "cart:1", "tea", 1)
+    b.pipeline("SET cart:1 again", "DEL cart:1")
+    set_rule(b, "cart:", "hash")
+    b.call("HSET", "cart:1", "rice", 2)
+    dabbawal("link", "resume", b.resp, a.name)
+    await_replies((a, b), ["HMGET cart:1 tea rice"], [["1", "2"]])
 
 
 def one_command_changes_all_clusters_or_none(a, b):
@@ -91,4 +111,4 @@ def a_home_must_be_a_known_cluster(a, b):
 
 
 play(a_disagreement_holds_back_only_its_prefix, deleting_the_keys_ends_a_disagreement_about_their_type,
-     one_command_changes_all_clusters_or_none, a_home_must_be_a_known_cluster)
+     one_command_changes_all_clusters_or_none, an_old_conflict_does_not_delete_a_key_of_the_new_type, a_home_must_be_a_known_cluster)

@@ -152,7 +152,7 @@ START_TEST(a_rule_that_differs_holds_back_only_its_keys) {
   disconnect(&p);
   set(east, "other", "1");
   catch_up(&p);
-  ck_assert(holds(west, "other", "1") && p.report.changes == before + 1 && strstr(p.report.disagreement, "differ"));
+  ck_assert(holds(west, "other", "1") && holds(west, "n:1", NULL) && strstr(p.report.disagreement, "differ"));
   disconnect(&p);
   OK(dw_merge_set_rule(west, "n:", 2, "counter", 0));
   catch_up(&p);
@@ -165,9 +165,13 @@ START_TEST(a_record_that_is_on_its_way_is_not_merged_under_a_new_rule) {
   struct pipe p = {.from = east, .to = west};
   OK(dw_link_add(west, NULL, "link", &all_keys));
   catch_up(&p);
+  uint64_t due_ns;
+  const uint64_t before = p.report.changes, checked_ns = now_ns += 200 * MS;
+  OK(link_puller_step(p.puller, checked_ns, &due_ns)); /* it does not look at the rules again at this time */
   set(east, "n:1", "text");
+  AWAIT("the record", exchange(&p) == DW_OK && p.report.changes > before);
   OK(dw_merge_set_rule(west, "n:", 2, "hash", 0));
-  AWAIT("the end of the connection", exchange(&p) != DW_OK);
+  AWAIT("the refusal of its write", link_puller_step(p.puller, checked_ns, &due_ns) == DW_STALE);
   disconnect(&p);
   OK(dw_merge_set_rule(west, "n:", 2, "none", 0));
   catch_up(&p);
