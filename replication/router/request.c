@@ -64,7 +64,8 @@ static const struct traits *traits_of(const struct cmd_spec *spec) {
   for (size_t i = 0; catalog_category(i); i++)
     t->blocks |= strcmp(catalog_category(i), "blocking") == 0 && catalog_in_category(catalog_entry(spec, NULL), i);
   /* Cursors and cached scripts exist on one node only. */
-  t->needs_primary = t->blocks || strstr(spec->args, "cursor") || strncmp(spec->args, "sha1", 4) == 0;
+  t->needs_primary = t->blocks || strstr(spec->args, "cursor") || strncmp(spec->args, "sha1", 4) == 0 ||
+                     strcmp(spec->name, "dw.booked") == 0;
   t->scripting = strcmp(spec->group, "scripting") == 0;
   t->own_token = strncmp(spec->args, "token", 5) == 0;
   t->idempotent = name_is_among(spec->name, " dw.commit dw.abort dw.decision ");

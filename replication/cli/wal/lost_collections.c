@@ -131,27 +131,28 @@ static int add_named(struct lost_collection *l, const struct change *c, uint64_t
   return rc;
 }
 
-/* A pop may have taken another element on the new primary, so only removals by name count. */
-int lost_collection_follow(struct lost_collection *l, const struct change *c, bool is_done) {
-  const enum collection_operation did = c->metadata.operation;
-  const bool removes = is_done && (did == DID_HDEL || did == DID_SREM || did == DID_ZREM);
+static int leave_out_field(struct lost_collection *l, const struct change *c, struct slice field, bool is_done) {
+  const struct treap_node *old = treap_find(l->elements, field.data, field.n);
+  if (old && fate_of(old) == FATE_INCREMENTED) return track(&l->elements, field, FATE_SUM_ENDED, value_of(old));
+  if (!old || !is_done || (fate_of(old) != FATE_PUT && fate_of(old) != FATE_DELETED)) return DW_OK;
+  skip(l, c);
+  return untrack(&l->elements, field);
+}
+
+int lost_collection_leave_out(struct lost_collection *l, const struct change *c, bool is_done) {
+  const struct collection *m = &c->metadata;
   struct changed_element e;
-  uint64_t found = 0;
   int rc = DW_OK;
-  if (l->type != c->metadata.type) return DW_OK;
-  if (is_done && (did == DID_EXPIRE || did == DID_PERSIST)) l->deadline_ms = c->metadata.deadline_ms;
-  if (l->type != VALUE_HASH && l->type != VALUE_SET && l->type != VALUE_ZSET) return DW_OK;
-  for (struct element_cursor at = {0}; rc == DW_OK && change_next_element(c, &at, &e);) {
-    const struct treap_node *old = treap_find(l->elements, e.field.data, e.field.n);
-    if (!old || e.state == ELEMENT_UNCHANGED) continue;
-    if (e.state == ELEMENT_DELETED && removes)
-      rc = remove_element(l, e.field, &found);
-    else if (fate_of(old) == FATE_INCREMENTED)
-      rc = track(&l->elements, e.field, FATE_SUM_ENDED, value_of(old));
-    else if (is_done && e.state == ELEMENT_PUT && (fate_of(old) == FATE_PUT || fate_of(old) == FATE_DELETED))
-      rc = track(&l->elements, e.field, FATE_PUT, e.value);
-  }
-  return rc == DW_OK && removes && c->whole ? remove_absent(l, c, &found) : rc;
+  if (is_done && (m->operation == DID_EXPIRE || m->operation == DID_PERSIST)) l->sets_expiry = false;
+  if (l->type != m->type || (l->type != VALUE_HASH && l->type != VALUE_SET && l->type != VALUE_ZSET)) return DW_OK;
+  struct treap_node *absent = c->whole && m->count < m->previous_count ? treap_ref(l->elements) : NULL;
+  for (struct element_cursor at = {0}; rc == DW_OK && change_next_element(c, &at, &e);)
+    if ((rc = untrack(&absent, e.field)) == DW_OK && e.state != ELEMENT_UNCHANGED)
+      rc = leave_out_field(l, c, e.field, is_done);
+  for (const struct treap_node *n = treap_first(absent); rc == DW_OK && n; n = treap_after(absent, n))
+    if (fate_of(n) != FATE_DELETED) rc = leave_out_field(l, c, name_of(n), is_done);
+  treap_unref(absent);
+  return rc;
 }
 
 /* ---- lists ----------------------------------------------------------------------------------------- */

@@ -31,8 +31,8 @@ void lost_collections_free(struct lost_collections *);
  * then treats the old key as deleted. */
 int lost_collections_add(struct lost_collections *, const struct change *, uint64_t wall_ms, bool *renamed);
 /* Takes a CHANGE_COLLECTION that is not replayed, so that no sum includes it. If the new primary has made it too
- * (`is_done`), it also updates the fields that earlier changes set or remove, so that those do not undo it. */
-int lost_collection_follow(struct lost_collection *, const struct change *, bool is_done);
+ * (`is_done`), earlier changes of the same fields count as skipped, because they would undo it. */
+int lost_collection_leave_out(struct lost_collection *, const struct change *, bool is_done);
 int lost_collections_forget(struct lost_collections *, struct slice key); /* the key was deleted or overwritten */
 struct lost_collection *lost_collections_find(const struct lost_collections *, struct slice key); /* or NULL */
 

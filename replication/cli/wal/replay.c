@@ -276,6 +276,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .linked = o->linked,
                          .may_count = o->may_count,
                          .is_unknown = o->is_unknown,
+                         .undoes_retry = o->undoes_retry,
                          .is_chosen = token && !token->is_left_out,
                          .is_left_out = token && token->is_left_out,
                          .stays_pending = token && token->is_pending,
@@ -368,6 +369,10 @@ static int replay_file(const char *file, const struct replay_options *o) {
     if (r->report.contested)
       printf("%llu counters were skipped because both primaries may have incremented them; correct them by hand\n",
              (ull)r->report.contested);
+    if (r->report.retried)
+      printf("%llu keys were skipped because the primary has later writes of the file; compare them with `dabbawal "
+             "diverged show --values`\n",
+             (ull)r->report.retried);
     if (r->report.incomplete)
       printf("%llu collections have changes that cannot be replayed; `dabbawal diverged show` lists their commands\n",
              (ull)r->report.incomplete);

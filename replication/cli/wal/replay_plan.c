@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/store/memory/treap.h"
 #include "wal/base/status.h"
 
 struct replay_entry {
@@ -12,8 +11,8 @@ struct replay_entry {
   uint32_t klen;
   uint64_t ordinal;
   bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
-  bool collection;
-  bool cancels_earlier;
+  bool collection, replaces;
+  bool is_done; /* the new primary has performed it, so it is not replayed */
   int64_t delta;
   bool linked_increment;
   bool is_number, may_count, renamed_away, stays_held, has_reservations;
@@ -26,22 +25,12 @@ static int add_entry(struct replay_plan *x, const struct wal_op *op, struct repl
   return rc ? rc : buf_append(&x->keys, op->key, op->klen);
 }
 
-/* Overwriting a key undoes the writes that the new primary has performed, so the replay must then repeat them. */
-static bool is_skipped(const struct replay_plan *x, const struct replay_step *s) {
-  if (!s->token || !s->token->is_done) return s->token && s->token->known;
-  const struct lost_collection *l = lost_collections_find(&x->collections, (struct slice){s->op.key, s->op.klen});
-  return !(l && l->replaces) && !treap_find(x->overwritten, s->op.key, s->op.klen);
-}
-
 static int note_skipped(struct replay_plan *x, uint64_t ordinal, const struct replay_step *s) {
-  const struct slice key = {s->op.key, s->op.klen};
-  struct lost_collection *l = lost_collections_find(&x->collections, key);
-  x->renamed = false;
-  if (!l || (s->collection && s->op.type != OP_PUT)) return DW_OK;
-  if (s->collection) return lost_collection_follow(l, s->collection, s->token->is_done);
-  if (!s->token->is_done) return DW_OK;
-  const int rc = lost_collections_forget(&x->collections, key);
-  return rc ? rc : add_entry(x, &s->op, (struct replay_entry){.ordinal = ordinal, .cancels_earlier = true});
+  struct lost_collection *l = lost_collections_find(&x->collections, (struct slice){s->op.key, s->op.klen});
+  const bool collection = s->collection && s->op.type == OP_PUT && !s->collection->replaces;
+  const int rc = l && collection ? lost_collection_leave_out(l, s->collection, s->token->is_done) : DW_OK;
+  if (rc || !s->token->is_done) return rc;
+  return add_entry(x, &s->op, (struct replay_entry){.ordinal = ordinal, .collection = collection, .is_done = true});
 }
 
 static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -50,13 +39,11 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   const struct replay_sum *sum = s->sum;
   const bool collection = s->collection && op->type == OP_PUT, stands = !sum || sum->key;
   x->ordinals = ordinal + 1;
-  if (is_skipped(x, s)) return note_skipped(x, ordinal, s);
+  if (s->token && s->token->known) return note_skipped(x, ordinal, s);
   if (s->collection && !collection && !x->renamed) return DW_OK;
   int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
            : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
                       : DW_OK;
-  if (rc == DW_OK && x->has_done_writes && !sum && !collection)
-    rc = treap_put(&x->overwritten, op->key, op->klen, "", 0);
   if (rc) return rc;
   const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
   const enum number_kind number =
@@ -66,6 +53,7 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
                                      .value = !sum,
                                      .stands = stands,
                                      .collection = collection,
+                                     .replaces = collection && s->collection->replaces,
                                      .delta = counts ? sum->delta : 0,
                                      .linked_increment = sum && s->linked,
                                      .is_number = number != NOT_A_NUMBER,
@@ -122,6 +110,24 @@ static int decide(struct replay_plan *x, const struct replay_entry *op, size_t n
   return DW_OK;
 }
 
+/* A retry ran on other data than its first attempt, so the file does not show what the key should hold after both. */
+static int decide_around_retries(struct replay_plan *x, struct replay_entry *op, size_t n) {
+  bool overwrites = false, undoes_retry = false;
+  size_t kept = 0;
+  for (size_t i = 0; i < n; i++) {
+    if (op[i].is_done) {
+      undoes_retry |= overwrites || (kept && op[kept - 1].collection && !op[i].collection);
+      continue;
+    }
+    overwrites |= op[i].replaces || (op[i].value && !op[i].collection);
+    if (op[i].replaces || (op[i].stands && !op[i].collection)) undoes_retry = false; /* it has the whole value */
+    memmove(&op[kept++], &op[i], sizeof *op);
+  }
+  const int rc = kept ? decide(x, op, kept) : DW_OK;
+  for (size_t i = 0; i < kept; i++) x->outcome[op[i].ordinal].undoes_retry = undoes_retry;
+  return rc;
+}
+
 static int find_last(struct replay_plan *x) {
   struct replay_entry *entry = (void *)x->entries.data;
   const size_t n = x->entries.len / sizeof *entry;
@@ -129,9 +135,8 @@ static int find_last(struct replay_plan *x) {
   if (!x->outcome) return dw_fail_nomem((x->ordinals + 1) * sizeof *x->outcome);
   if (n) qsort_r(entry, n, sizeof *entry, by_key, x->keys.data);
   for (size_t i = 0, first = 0; i < n; i++) {
-    if (entry[i].cancels_earlier) first = i + 1;
-    if (first > i || (i + 1 < n && same_key(x, &entry[i], &entry[i + 1]))) continue;
-    const int rc = decide(x, entry + first, i + 1 - first);
+    if (i + 1 < n && same_key(x, &entry[i], &entry[i + 1])) continue;
+    const int rc = decide_around_retries(x, entry + first, i + 1 - first);
     if (rc) return rc;
     first = i + 1;
   }
@@ -140,7 +145,6 @@ static int find_last(struct replay_plan *x) {
 
 int replay_plan_make(struct replay_plan *x, const char *path, struct replay_tokens *tokens, uint64_t now_ms) {
   x->now_ms = now_ms;
-  for (size_t i = 0; i < tokens->n; i++) x->has_done_writes |= tokens->list[i].is_done;
   const int rc = replay_walk(path, tokens, note, x);
   return rc ? rc : find_last(x);
 }
@@ -148,7 +152,6 @@ int replay_plan_make(struct replay_plan *x, const char *path, struct replay_toke
 void replay_plan_free(struct replay_plan *x) {
   buf_free(&x->entries);
   free(x->outcome);
-  treap_unref(x->overwritten);
   lost_collections_free(&x->collections);
   replay_counters_free(&x->counters);
   buf_free(&x->keys);

@@ -12,10 +12,11 @@ enum replay_outcome_kind { REPLAY_NOTHING, REPLAY_AS_IT_IS, REPLAY_ADDED, REPLAY
 struct replay_outcome {
   enum replay_outcome_kind what;
   int64_t sum;
-  int64_t held;    /* to add to the value, because the new primary cannot return these reservations */
-  bool linked;     /* the sum is only listed */
-  bool is_unknown; /* the value may lack reserved amounts, or setting it would end the new primary's reservations */
-  bool may_count;  /* the value is a number that may have come from the key's earlier one */
+  int64_t held;      /* to add to the value, because the new primary cannot return these reservations */
+  bool undoes_retry; /* it would overwrite a later write that the new primary has performed */
+  bool linked;       /* the sum is only listed */
+  bool is_unknown;   /* the value may lack reserved amounts, or setting it would end the new primary's reservations */
+  bool may_count;    /* the value is a number that may have come from the key's earlier one */
 };
 
 struct replay_plan {
@@ -24,8 +25,6 @@ struct replay_plan {
   struct replay_outcome *outcome; /* per ordinal */
   size_t ordinals;
   struct lost_collections collections;
-  bool has_done_writes;            /* the new primary has performed some of the file's writes too */
-  struct treap_node *overwritten;  /* in that case, the keys that the replay sets or deletes */
   struct replay_counters counters; /* watches the keys with `may_count` */
   bool adds;                       /* it has increments or collections, which a second replay may add again */
   bool renamed;                    /* the last change of a collection was a rename that can be repeated */

@@ -20,9 +20,14 @@ void replay_print_key(const struct replay_report *r, const struct group_op *op) 
 }
 
 static bool report_left_out(struct replay_report *r, const struct group_op *op, bool exists) {
-  if (!op->is_left_out) return false;
+  if (!op->is_left_out && !op->undoes_retry) return false;
   r->left++;
   replay_print_key(r, op);
+  if (!op->is_left_out) {
+    r->retried++;
+    printf(": skipped, because that would undo a later write that the primary already has\n");
+    return true;
+  }
   printf(": skipped, %s exists on the primary. %s\n", exists ? "the key" : "a key that was written together with it",
          op->stays_pending ? "Its clients wait until you resume the earlier replay"
                            : "Clients can still retry these writes");

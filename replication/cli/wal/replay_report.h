@@ -12,14 +12,14 @@ struct group_op {
   uint8_t type, ns;
   uint64_t deadline_ms, deadline_there_ms;
   const struct lost_collection *collection; /* or NULL */
-  bool counted, rejected;     /* the primary has accepted or rejected one of the commands that write the key */
-  bool erased;                /* it has refused one, because the key was erased during the replay */
-  bool unfinished;            /* it has refused one until the key is checked again */
-  bool all_sent;              /* this attempt has passed all of its commands */
-  uint64_t sent, done;        /* the commands that this attempt has passed, and those that the primary has run */
-  bool adds;                  /* the value is an increment */
-  bool linked;                /* a link may bring that increment back */
-  bool may_count, is_unknown; /* see replay_outcome */
+  bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
+  bool erased;            /* it has refused one, because the key was erased during the replay */
+  bool unfinished;        /* it has refused one until the key is checked again */
+  bool all_sent;          /* this attempt has passed all of its commands */
+  uint64_t sent, done;    /* the commands that this attempt has passed, and those that the primary has run */
+  bool adds;              /* the value is an increment */
+  bool linked;            /* a link may bring that increment back */
+  bool may_count, is_unknown, undoes_retry; /* see replay_outcome */
   bool is_number;
   bool is_chosen, is_left_out; /* writes with tokens change the key; see replay_missing.h */
   bool stays_pending;          /* if it is left out, because another replay has not ended */
@@ -35,7 +35,7 @@ struct replay_report {
   const struct replay_options *options;
   uint64_t now_ms;  /* by the primary's clock */
   struct buf bytes; /* the keys and values of the current group */
-  uint64_t written, same, left, incomplete, contested;
+  uint64_t written, same, left, incomplete, contested, retried;
   struct replay_counters *counters;
   bool caught_up; /* `counters` has read the feed for the current group */
 };

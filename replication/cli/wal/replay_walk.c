@@ -289,9 +289,11 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
     w->hides_increments = !w->tag || lsn < w->names->upgrade_lsn || cli_has_extension(&c, EXT_DERIVED);
     rc = find_sums(w, &c);
     if (rc) break;
-    rc = v2_resolve(&w->keys, &body, 1, 1, &made);
+    struct v2_keys skipped = {0}; /* a later range delete must not find them */
+    rc = v2_resolve(w->token && w->token->known && !w->token->deletes_range ? &skipped : &w->keys, &body, 1, 1, &made);
     for (size_t i = 0; rc == DW_OK && i < made.n; i++) rc = walk_body(w, &made.bodies[i]);
     v2_bodies_free(&made);
+    v2_keys_free(&skipped);
   }
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
