@@ -27,6 +27,7 @@ enum fate {
   FATE_DELETED,
   FATE_INCREMENTED, /* a field that increments created, so its value is their sum */
   FATE_SUM_ENDED,   /* the same, but its later values include a write that the replay leaves out */
+  FATE_PUT_ENDED,   /* likewise for FATE_PUT */
   FATE_PUSHED_LEFT,
   FATE_NEW_ID /* an entry whose ID was generated */
 };
@@ -100,8 +101,9 @@ static int put_field(struct lost_collection *l, const struct change *c, const st
   } else if (m->operation == DID_HINCRBY || m->operation == DID_HINCRBYFLOAT || m->operation == DID_ZINCR) {
     fate = old ? fate_of(old) : m->count > m->previous_count ? FATE_INCREMENTED : FATE_KNOWN;
     if (fate == FATE_DELETED) fate = FATE_PUT;
-    if (fate == FATE_KNOWN || fate == FATE_SUM_ENDED) skip(l, c);
-    if (fate == FATE_SUM_ENDED) return DW_OK;
+    const bool has_ended = fate == FATE_SUM_ENDED || fate == FATE_PUT_ENDED;
+    if (fate == FATE_KNOWN || has_ended) skip(l, c);
+    if (has_ended) return DW_OK;
   }
   return track(&l->elements, e->field, fate, e->value);
 }
@@ -134,7 +136,8 @@ static int add_named(struct lost_collection *l, const struct change *c, uint64_t
 static int leave_out_field(struct lost_collection *l, const struct change *c, struct slice field, bool is_done) {
   const struct treap_node *old = treap_find(l->elements, field.data, field.n);
   if (old && fate_of(old) == FATE_INCREMENTED) return track(&l->elements, field, FATE_SUM_ENDED, value_of(old));
-  if (!old || !is_done || (fate_of(old) != FATE_PUT && fate_of(old) != FATE_DELETED)) return DW_OK;
+  if (!old || fate_of(old) == FATE_KNOWN || fate_of(old) == FATE_SUM_ENDED) return DW_OK;
+  if (!is_done && fate_of(old) != FATE_DELETED) return track(&l->elements, field, FATE_PUT_ENDED, value_of(old));
   skip(l, c);
   return untrack(&l->elements, field);
 }
@@ -145,6 +148,8 @@ int lost_collection_leave_out(struct lost_collection *l, const struct change *c,
   int rc = DW_OK;
   if (is_done && (m->operation == DID_EXPIRE || m->operation == DID_PERSIST)) l->sets_expiry = false;
   if (l->type != m->type || (l->type != VALUE_HASH && l->type != VALUE_SET && l->type != VALUE_ZSET)) return DW_OK;
+  /* The retry of a pop has taken another element. */
+  is_done &= m->operation != DID_SPOP && m->operation != DID_ZPOPMIN && m->operation != DID_ZPOPMAX;
   struct treap_node *absent = c->whole && m->count < m->previous_count ? treap_ref(l->elements) : NULL;
   for (struct element_cursor at = {0}; rc == DW_OK && change_next_element(c, &at, &e);)
     if ((rc = untrack(&absent, e.field)) == DW_OK && e.state != ELEMENT_UNCHANGED)
@@ -311,6 +316,7 @@ int lost_collections_add(struct lost_collections *all, const struct change *c, u
 /* ---- commands -------------------------------------------------------------------------------------- */
 
 static enum fate written_fate(const struct lost_collection *l, const struct treap_node *n) {
+  if (fate_of(n) == FATE_PUT_ENDED) return FATE_PUT;
   if (fate_of(n) == FATE_SUM_ENDED) return FATE_INCREMENTED;
   return l->replaces && fate_of(n) == FATE_KNOWN ? FATE_PUT : fate_of(n);
 }

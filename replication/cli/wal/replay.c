@@ -276,7 +276,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .linked = o->linked,
                          .may_count = o->may_count,
                          .is_unknown = o->is_unknown,
-                         .undoes_retry = o->undoes_retry,
+                         .is_in_conflict = o->is_in_conflict,
                          .is_chosen = token && !token->is_left_out,
                          .is_left_out = token && token->is_left_out,
                          .stays_pending = token && token->is_pending,
@@ -370,7 +370,7 @@ static int replay_file(const char *file, const struct replay_options *o) {
       printf("%llu counters were skipped because both primaries may have incremented them; correct them by hand\n",
              (ull)r->report.contested);
     if (r->report.retried)
-      printf("%llu keys were skipped because the primary has later writes of the file; compare them with `dabbawal "
+      printf("%llu keys were skipped because of writes that the primary knows; compare them with `dabbawal "
              "diverged show --values`\n",
              (ull)r->report.retried);
     if (r->report.incomplete)

@@ -12,7 +12,10 @@ struct replay_entry {
   uint64_t ordinal;
   bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
   bool collection, replaces;
-  bool is_done; /* the new primary has performed it, so it is not replayed */
+  dw_lsn lsn;
+  uint64_t first_ordinal; /* of its key */
+  bool deletes;
+  bool is_skipped, is_done; /* the new primary knows its token, and has performed it */
   int64_t delta;
   bool linked_increment;
   bool is_number, may_count, renamed_away, stays_held, has_reservations;
@@ -29,8 +32,10 @@ static int note_skipped(struct replay_plan *x, uint64_t ordinal, const struct re
   struct lost_collection *l = lost_collections_find(&x->collections, (struct slice){s->op.key, s->op.klen});
   const bool collection = s->collection && s->op.type == OP_PUT && !s->collection->replaces;
   const int rc = l && collection ? lost_collection_leave_out(l, s->collection, s->token->is_done) : DW_OK;
-  if (rc || !s->token->is_done) return rc;
-  return add_entry(x, &s->op, (struct replay_entry){.ordinal = ordinal, .collection = collection, .is_done = true});
+  if (rc) return rc;
+  return add_entry(x, &s->op,
+                   (struct replay_entry){
+                       .ordinal = ordinal, .collection = collection, .is_skipped = true, .is_done = s->token->is_done});
 }
 
 static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
@@ -50,6 +55,8 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
       op->type == OP_PUT ? replay_number_kind((struct slice){op->val, op->vlen}) : NOT_A_NUMBER;
   const bool may_count = sum || number == OTHER_NUMBER || (number && (s->hides_increments || s->deadline_ms));
   const struct replay_entry entry = {.ordinal = ordinal,
+                                     .lsn = s->lsn,
+                                     .deletes = op->type != OP_PUT,
                                      .value = !sum,
                                      .stands = stands,
                                      .collection = collection,
@@ -111,21 +118,38 @@ static int decide(struct replay_plan *x, const struct replay_entry *op, size_t n
 }
 
 /* A retry ran on other data than its first attempt, so the file does not show what the key should hold after both. */
-static int decide_around_retries(struct replay_plan *x, struct replay_entry *op, size_t n) {
-  bool overwrites = false, undoes_retry = false;
-  size_t kept = 0;
-  for (size_t i = 0; i < n; i++) {
-    if (op[i].is_done) {
-      undoes_retry |= overwrites || (kept && op[kept - 1].collection && !op[i].collection);
-      continue;
-    }
-    overwrites |= op[i].replaces || (op[i].value && !op[i].collection);
-    if (op[i].replaces || (op[i].stands && !op[i].collection)) undoes_retry = false; /* it has the whole value */
-    memmove(&op[kept++], &op[i], sizeof *op);
+static bool conflicts_with_skipped(const struct replay_entry *op, size_t n) {
+  bool overwrites = false, has_elements = false, undoes = false, follows_refused = false, includes_refused = false;
+  for (const struct replay_entry *e = op; e < op + n; e++) {
+    if (e->is_done) undoes |= overwrites || (has_elements && !e->collection);
+    follows_refused |= e->is_skipped && !e->is_done;
+    if (e->is_skipped) continue;
+    overwrites |= e->replaces || (e->value && !e->collection);
+    has_elements = e->collection;
+    follows_refused &= !e->deletes;
+    includes_refused = follows_refused;
+    if (e->replaces || (e->stands && !e->collection)) undoes = false; /* it has the whole value */
   }
-  const int rc = kept ? decide(x, op, kept) : DW_OK;
-  for (size_t i = 0; i < kept; i++) x->outcome[op[i].ordinal].undoes_retry = undoes_retry;
-  return rc;
+  return undoes || (overwrites && includes_refused);
+}
+
+static int latest_first(const void *a, const void *b) {
+  return ((const struct replay_entry *)a)->ordinal > ((const struct replay_entry *)b)->ordinal ? -1 : 1;
+}
+
+/* A key must not be deleted if its value has moved to a key that is skipped. Only the first outcome of each key shows a
+ * conflict before this call. */
+static void spread_conflicts(struct replay_plan *x, struct replay_entry *entry, size_t n) {
+  qsort(entry, n, sizeof *entry, latest_first);
+  for (size_t first = 0, end = 0; first < n; first = end) {
+    bool skips_put = false;
+    for (; end < n && entry[end].lsn == entry[first].lsn; end++)
+      skips_put |= !entry[end].deletes && x->outcome[entry[end].first_ordinal].is_in_conflict;
+    for (size_t i = first; i < end; i++)
+      x->outcome[entry[i].first_ordinal].is_in_conflict |= skips_put && entry[i].deletes;
+  }
+  for (size_t i = 0; i < n; i++)
+    x->outcome[entry[i].ordinal].is_in_conflict = x->outcome[entry[i].first_ordinal].is_in_conflict;
 }
 
 static int find_last(struct replay_plan *x) {
@@ -134,12 +158,23 @@ static int find_last(struct replay_plan *x) {
   x->outcome = calloc(x->ordinals + 1, sizeof *x->outcome);
   if (!x->outcome) return dw_fail_nomem((x->ordinals + 1) * sizeof *x->outcome);
   if (n) qsort_r(entry, n, sizeof *entry, by_key, x->keys.data);
-  for (size_t i = 0, first = 0; i < n; i++) {
+  size_t kept = 0;
+  bool has_conflicts = false;
+  for (size_t i = 0, next = 0; i < n; i++) {
     if (i + 1 < n && same_key(x, &entry[i], &entry[i + 1])) continue;
-    const int rc = decide_around_retries(x, entry + first, i + 1 - first);
+    const bool conflicts = conflicts_with_skipped(entry + next, i + 1 - next);
+    const size_t first = kept;
+    for (; next <= i; next++) {
+      if (entry[next].is_skipped) continue;
+      memmove(&entry[kept], &entry[next], sizeof *entry);
+      entry[kept++].first_ordinal = entry[first].ordinal;
+    }
+    if (kept == first) continue;
+    const int rc = decide(x, entry + first, kept - first);
     if (rc) return rc;
-    first = i + 1;
+    has_conflicts |= x->outcome[entry[first].ordinal].is_in_conflict = conflicts;
   }
+  if (has_conflicts) spread_conflicts(x, entry, kept);
   return DW_OK;
 }
 

@@ -12,11 +12,12 @@ enum replay_outcome_kind { REPLAY_NOTHING, REPLAY_AS_IT_IS, REPLAY_ADDED, REPLAY
 struct replay_outcome {
   enum replay_outcome_kind what;
   int64_t sum;
-  int64_t held;      /* to add to the value, because the new primary cannot return these reservations */
-  bool undoes_retry; /* it would overwrite a later write that the new primary has performed */
-  bool linked;       /* the sum is only listed */
-  bool is_unknown;   /* the value may lack reserved amounts, or setting it would end the new primary's reservations */
-  bool may_count;    /* the value is a number that may have come from the key's earlier one */
+  int64_t held; /* to add to the value, because the new primary cannot return these reservations */
+  bool
+      is_in_conflict; /* it would undo a write that the new primary has performed, or include one that it has refused */
+  bool linked;        /* the sum is only listed */
+  bool is_unknown;    /* the value may lack reserved amounts, or setting it would end the new primary's reservations */
+  bool may_count;     /* the value is a number that may have come from the key's earlier one */
 };
 
 struct replay_plan {

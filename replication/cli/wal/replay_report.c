@@ -20,12 +20,12 @@ void replay_print_key(const struct replay_report *r, const struct group_op *op) 
 }
 
 static bool report_left_out(struct replay_report *r, const struct group_op *op, bool exists) {
-  if (!op->is_left_out && !op->undoes_retry) return false;
+  if (!op->is_left_out && !op->is_in_conflict) return false;
   r->left++;
   replay_print_key(r, op);
   if (!op->is_left_out) {
     r->retried++;
-    printf(": skipped, because that would undo a later write that the primary already has\n");
+    printf(": skipped, it conflicts with a write whose token the primary already knows\n");
     return true;
   }
   printf(": skipped, %s exists on the primary. %s\n", exists ? "the key" : "a key that was written together with it",

@@ -19,7 +19,7 @@ struct group_op {
   uint64_t sent, done;    /* the commands that this attempt has passed, and those that the primary has run */
   bool adds;              /* the value is an increment */
   bool linked;            /* a link may bring that increment back */
-  bool may_count, is_unknown, undoes_retry; /* see replay_outcome */
+  bool may_count, is_unknown, is_in_conflict; /* see replay_outcome */
   bool is_number;
   bool is_chosen, is_left_out; /* writes with tokens change the key; see replay_missing.h */
   bool stays_pending;          /* if it is left out, because another replay has not ended */

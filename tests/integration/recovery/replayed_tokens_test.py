@@ -86,6 +86,22 @@ def an_earlier_write_does_not_undo_a_retry(old, new):
     assert values == [["5", "paid", "101"], ["paid", None, "1"], ["1", "b"], 0, "11"], values
 
 
+def a_skipped_key_keeps_its_old_name(old, new):
+    file, retry = lose(old, new, "RENAME account between", "RENAME between last", "DW.ONCE $a INCR last", "ZADD jobs 1 job", "DW.ONCE $b ZPOPMIN jobs")
+    retry(only_with_token=True)
+    says(replay(file, new.resp), '"account": skipped', '"last": skipped')
+    assert new.pipeline("MGET account last", "ZCARD jobs") == [["100", "1"], 1]
+
+
+def a_later_value_does_not_bring_in_a_revoked_write(old, new):
+    token = old.start("--node-id", 1).call("DW.TOKEN")
+    steps = "INCR n", "HINCRBY h f 1"
+    file, _ = lose(old.stop(), new, "SET n 10", "HSET h f 10", "MULTI", *steps, f"DW.ONCE {token} EXEC", *steps)
+    new.ask("DW.OUTCOME", token)
+    says(replay(file, new.resp), '"n": skipped', '"h": cannot fully replay')
+    assert new.pipeline("GET n", "HGET h f") == [None, "10"]
+
+
 def the_router_asks_the_primary_about_tokens(old, new):
     diverge(old, new, lambda node: node.set("lost", 1))
     with Router(new.processes, new).start().connect() as client:
@@ -171,5 +187,5 @@ def a_full_disk_keeps_the_tokens_pending(old, new):
 use_own_mounts()
 play(only_missing_applies_each_write_whole_or_leaves_it_to_the_retry, only_missing_keeps_its_choice_when_a_client_creates_the_keys,
      only_missing_leaves_a_moved_element_and_a_flush_to_the_retry, an_earlier_write_does_not_undo_a_retry, a_late_resume_finishes_a_pending_transaction,
-     the_router_asks_the_primary_about_tokens,
+     the_router_asks_the_primary_about_tokens, a_skipped_key_keeps_its_old_name, a_later_value_does_not_bring_in_a_revoked_write,
      a_primary_whose_clock_is_behind_records_the_tokens, a_transaction_outlasts_the_retention_of_tokens, a_full_disk_keeps_the_tokens_pending)
