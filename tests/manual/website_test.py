@@ -30,6 +30,8 @@ with Processes("website") as processes:
         browser.call("Page.navigate", url=f"{address}quickstart.html")
         await_("the page", lambda: "Quick start" in browser.text("h1"))
         says(browser.text(".md-nav--primary"), "Guides", "Reference")
+        # The theme queues one message while its worker loads, so an early query can replace the index.
+        await_("the search index", lambda: "Type to start" in browser.text(".md-search-result__meta"))
         await_("search results", lambda: browser.value(SEARCH) and "switchover" in browser.text(".md-search-result__list"))
         assert not browser.text('.md-search-result__list a[href*="source/"]')
         assert not browser.errors and all(url.startswith((address, "data:")) for url in browser.requests), (browser.errors, browser.requests)

@@ -279,9 +279,9 @@ def no_path_gives_erased_data(old, primary, delayed, remote, late):
     rest = str([reader.call("DW.FEED", "READ", "COUNT", 10000) for _ in range(3)])
     assert "kept" in rest and not s.markers_in(rest), s.markers_in(rest)
     reader.close()
+    says(dabbawal("diverged", "replay", "copy.blocks", "--to", primary.resp, "--dry-run"), "a key of the erasure", '"lost"')
     s.assert_clean({**s.readers(), **s.writers()})
     says(dabbawal("conflicts", "restore", primary.resp, 1, code=1), "was erased")
-    says(dabbawal("diverged", "replay", "copy.blocks", "--to", primary.resp, "--dry-run"), "a key of the erasure", '"lost"')
     assert primary.redis.keys("erased:*") == [b"erased:string"]
 
     position = json.loads(consumed[primary].splitlines()[-1])["position"]
