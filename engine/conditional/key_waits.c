@@ -44,9 +44,10 @@ int key_waits_decided(dw_engine *e, struct key_wait *w, bool woken, enum wait_ou
     w->fn = r->fn;
     w->arg = r->arg;
     w->user = r->user;
+    const bool was_woken = w->woken_by != 0; /* once it is in the table, its owner may cancel and free it */
     const int rc = wait_table_add(t, w);
     if (rc) return rc == DW_CLOSED ? DW_OK : rc;
-    if (w->woken_by) wait_table_note_databases(t); /* it was out of its queues for a while, and has read only one key */
+    if (was_woken) wait_table_note_databases(t); /* it was out of its queues for a while, and has read only one key */
   }
   r->decide = decide_nothing;
   r->fn = ignore_result;
