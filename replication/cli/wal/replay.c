@@ -277,6 +277,7 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
                          .may_count = o->may_count,
                          .is_unknown = o->is_unknown,
                          .is_in_conflict = o->is_in_conflict,
+                         .has_token = o->has_token,
                          .is_chosen = token && !token->is_left_out,
                          .is_left_out = token && token->is_left_out,
                          .stays_pending = token && token->is_pending,
@@ -331,8 +332,13 @@ static int write_plan(struct replay *r, const char *file, const struct replay_op
 
 /* Fails if a replay that has reached its end may have left keys in a state that the old primary never had. */
 static int check_outcome(const struct replay *r) {
-  if (!r->doubtful) return DW_OK;
-  printf("Check the %llu keys or elements that are listed with \"cannot replay\"\n", (ull)r->doubtful);
+  const bool is_dry_run = r->report.options->dry_run;
+  if (r->report.owed)
+    printf("%llu of the keys above lack writes with idempotency tokens. The replay %s these writes as done, so a "
+           "client's retry will not apply them. Apply them by hand, and do not run the replay again\n",
+           (ull)r->report.owed, is_dry_run ? "would record" : "has recorded");
+  if (r->doubtful) printf("Check the %llu keys or elements that are listed with \"cannot replay\"\n", (ull)r->doubtful);
+  if (!r->doubtful && (!r->report.owed || is_dry_run)) return DW_OK;
   return dw_fail(DW_CONFLICT, "the replay has ended, but has left out some writes");
 }
 
@@ -370,8 +376,8 @@ static int replay_file(const char *file, const struct replay_options *o) {
       printf("%llu counters were skipped because both primaries may have incremented them; correct them by hand\n",
              (ull)r->report.contested);
     if (r->report.retried)
-      printf("%llu keys were skipped because of writes that the primary knows; compare them with `dabbawal "
-             "diverged show --values`\n",
+      printf("%llu keys were skipped because clients have retried or revoked writes to them; compare them with "
+             "`dabbawal diverged show --values`\n",
              (ull)r->report.retried);
     if (r->report.incomplete)
       printf("%llu collections have changes that cannot be replayed; `dabbawal diverged show` lists their commands\n",

@@ -1,8 +1,8 @@
 /* Decides which writes with idempotency tokens `diverged replay --only-missing` applies.
  *
  * Such a write must be applied whole or not at all, because its client may retry it. The replay writes only the net
- * effect on each key, so writes that share a key form a group. It applies a group if the primary has none of its keys.
- * Otherwise it skips all of those keys, and leaves the tokens unused. */
+ * effect on each key, so writes that share a key form a group. It applies a group if the primary has none of its keys,
+ * and each of them can be replayed whole. Otherwise it skips all of those keys, and leaves the tokens unused. */
 #ifndef DW_CLI_WAL_REPLAY_MISSING_H
 #define DW_CLI_WAL_REPLAY_MISSING_H
 

@@ -14,7 +14,7 @@ struct replay_entry {
   bool collection, replaces;
   dw_lsn lsn;
   uint64_t first_ordinal; /* of its key */
-  bool deletes;
+  bool deletes, has_token;
   bool is_skipped, is_done; /* the new primary knows its token, and has performed it */
   int64_t delta;
   bool linked_increment;
@@ -57,6 +57,7 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   const struct replay_entry entry = {.ordinal = ordinal,
                                      .lsn = s->lsn,
                                      .deletes = op->type != OP_PUT,
+                                     .has_token = s->token != NULL,
                                      .value = !sum,
                                      .stands = stands,
                                      .collection = collection,
@@ -133,6 +134,12 @@ static bool conflicts_with_skipped(const struct replay_entry *op, size_t n) {
   return undoes || (overwrites && includes_refused);
 }
 
+static void note_tokens(struct replay_plan *x, const struct replay_entry *op, size_t n) {
+  bool has_token = false;
+  for (size_t i = 0; i < n; i++) has_token |= op[i].has_token;
+  for (size_t i = 0; i < n; i++) x->outcome[op[i].ordinal].has_token = has_token;
+}
+
 static int latest_first(const void *a, const void *b) {
   return ((const struct replay_entry *)a)->ordinal > ((const struct replay_entry *)b)->ordinal ? -1 : 1;
 }
@@ -172,6 +179,7 @@ static int find_last(struct replay_plan *x) {
     if (kept == first) continue;
     const int rc = decide(x, entry + first, kept - first);
     if (rc) return rc;
+    note_tokens(x, entry + first, kept - first);
     has_conflicts |= x->outcome[entry[first].ordinal].is_in_conflict = conflicts;
   }
   if (has_conflicts) spread_conflicts(x, entry, kept);

@@ -18,6 +18,7 @@ struct replay_outcome {
   bool linked;        /* the sum is only listed */
   bool is_unknown;    /* the value may lack reserved amounts, or setting it would end the new primary's reservations */
   bool may_count;     /* the value is a number that may have come from the key's earlier one */
+  bool has_token;     /* one of the key's replayed writes has an idempotency token */
 };
 
 struct replay_plan {

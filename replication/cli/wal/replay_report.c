@@ -19,16 +19,25 @@ void replay_print_key(const struct replay_report *r, const struct group_op *op) 
   cli_print_deadline(op->deadline_ms);
 }
 
-static bool report_left_out(struct replay_report *r, const struct group_op *op, bool exists) {
+void replay_leave_to_operator(struct replay_report *r, struct group_op *op) {
+  r->owed += op->has_token && !op->is_owed;
+  op->is_owed = true;
+}
+
+static bool report_left_out(struct replay_report *r, struct group_op *op, bool exists) {
   if (!op->is_left_out && !op->is_in_conflict) return false;
   r->left++;
   replay_print_key(r, op);
   if (!op->is_left_out) {
     r->retried++;
-    printf(": skipped, it conflicts with a write whose token the primary already knows\n");
+    replay_leave_to_operator(r, op);
+    printf(": skipped, it conflicts with a write that a client has retried or revoked\n");
     return true;
   }
-  printf(": skipped, %s exists on the primary. %s\n", exists ? "the key" : "a key that was written together with it",
+  printf(": skipped, %s. %s\n",
+         exists               ? "the key exists on the primary"
+         : op->is_in_conflict ? "it conflicts with a write that a client has retried or revoked"
+                              : "a key that was written together with it exists on the primary, or cannot be replayed",
          op->stays_pending ? "Its clients wait until you resume the earlier replay"
                            : "Clients can still retry these writes");
   return true;
@@ -47,6 +56,7 @@ static void report_increment(struct replay_report *r, struct group_op *op, bool 
   r->same += !delta;
   r->left += delta && !op->write;
   r->written += op->write && r->options->dry_run;
+  if (delta && !op->write && !op->linked) replay_leave_to_operator(r, op);
   printf("add %" PRId64 " to ", delta);
   replay_print_key(r, op);
   if (!fits)
@@ -78,11 +88,12 @@ static bool is_contested(struct replay_report *r, const struct group_op *op, con
   return !replay_counters_is_unchanged(r->counters, op->ns, (struct slice){r->bytes.data + op->key, op->klen});
 }
 
-static bool report_contested(struct replay_report *r, const struct group_op *op, const struct resp_reader *reply) {
+static bool report_contested(struct replay_report *r, struct group_op *op, const struct resp_reader *reply) {
   const bool is_unknown = op->is_unknown && !r->options->overwrite_counters;
   if (!is_unknown && !is_contested(r, op, reply)) return false;
   r->left++;
   r->contested++;
+  replay_leave_to_operator(r, op);
   printf("put ");
   replay_print_key(r, op);
   const struct slice theirs = is_number(reply) ? buf_slice(&reply->text) : (struct slice){(const uint8_t *)"none", 4};
@@ -168,6 +179,7 @@ void replay_report_collection(struct replay_report *r, struct group_op *op, cons
   else if (changes && exists && !l->replaces && !resp_reader_begins(type, name))
     skipped = "the key has another type on the primary";
   op->write = changes && !skipped;
+  if ((skipped || l->skipped) && !deadline_passed(op->deadline_ms, r->now_ms)) replay_leave_to_operator(r, op);
   r->left += skipped || (!changes && l->skipped);
   r->same += !skipped && !changes && !l->skipped;
   r->written += op->write && r->options->dry_run;

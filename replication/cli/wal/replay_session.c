@@ -91,6 +91,7 @@ static bool report_changed_key(struct replay *r, struct group_op *op, const stru
   op->done++;
   r->report.left++;
   r->report.contested += !r->report.options->only_missing || (op->is_chosen && op->is_number);
+  if (op->is_number) replay_leave_to_operator(&r->report, op);
   printf("put ");
   replay_print_key(&r->report, op);
   if (refused)
@@ -107,6 +108,7 @@ static void report_existing_element(struct replay *r, struct group_op *op) {
   if (op->rejected) return;
   op->rejected = true;
   r->report.incomplete += !op->collection->skipped;
+  replay_leave_to_operator(&r->report, op);
   replay_print_key(&r->report, op);
   printf(": kept the elements that %s has just created, so compare them with the file\n",
          op->was_missing ? "the interrupted replay or another client" : "another client");
@@ -138,6 +140,7 @@ int replay_take_reply(void *arg, const struct resp_reader *reply) {
     const struct lost_collection *l = q->op->collection;
     r->report.incomplete += l && !l->skipped && !q->op->rejected;
     r->doubtful += r->report.options->resume != NULL;
+    replay_leave_to_operator(&r->report, q->op);
     q->op->rejected = true;
     q->op->done++;
     printf("%s ", l ? value_type_name(l->type) : "counter");

@@ -64,7 +64,7 @@ def only_missing_keeps_its_choice_when_a_client_creates_the_keys(old, new):
     new.start().pipeline("INCR paid", "RPUSH jobs 2", "SET number 1", "HINCRBY hash f 1")
     says(replay(file, new.resp, "--only-missing"), "until you resume")
     assert all("TIMEOUT" in str(reply) for reply in retry())
-    says(replay(file, new.resp, "--only-missing", *resume_option(said)), "the file has 7", "1 counters were skipped", '"hash": kept the elements')
+    says(replay(file, new.resp, "--only-missing", *resume_option(said), code=1), "the file has 7", "1 counters were skipped", '"hash": kept the elements')
     assert all("DONE" in str(reply) for reply in retry())
     assert new.pipeline("MGET paid number", "LLEN jobs") == [["6", "1"], 2]
 
@@ -73,6 +73,35 @@ def only_missing_leaves_a_moved_element_and_a_flush_to_the_retry(old, new):
     file, retry = lose(old, new, "DW.ONCE $a RPUSH collections job", "LMOVE collections working RIGHT LEFT", "SELECT 1", "SET k 1", "DW.ONCE $b FLUSHDB")
     says(replay(file, new.resp, "--only-missing"), "0 keys written")
     assert retry() == [2, "job", "OK", "OK", "OK"]
+
+
+def lose_a_payment_that_conflicts_with_a_retry(old, new):
+    """The retried DEL leaves the key missing, so --only-missing would choose it."""
+    token = old.start("--node-id", 1).call("DW.TOKEN")
+    file, retry = lose(old.stop(), new, "MULTI", "SET order new", "INCRBY paid 5", "DW.ONCE $a EXEC", f"DW.ONCE {token} DEL order", "DW.ONCE $b INCR other")
+    new.call("DW.ONCE", token, "DEL", "order")
+    return file, retry
+
+
+def only_missing_leaves_a_write_that_conflicts_with_a_retry_to_its_client(old, new):
+    file, retry = lose_a_payment_that_conflicts_with_a_retry(old, new)
+    says(replay(file, new.resp, "--only-missing"), '"order": skipped, it conflicts', "1 keys written")
+    assert new.call("MGET", "order", "paid", "other") == [None, None, "1"]
+    retry()
+    assert new.call("MGET", "order", "paid", "other") == ["new", "5", "1"]
+
+
+def a_replay_fails_if_it_records_a_write_that_it_has_not_applied_whole(old, new):
+    file, _ = lose_a_payment_that_conflicts_with_a_retry(old, new)
+    says(replay(file, new.resp, "--dry-run"), "1 of the keys above", "would record")
+    says(replay(file, new.resp, code=1), '"order": skipped', "1 of the keys above", "Apply them by hand")
+
+
+def only_missing_leaves_a_write_that_the_log_does_not_show_to_its_client(old, new):
+    file, retry = lose(old, new, "MULTI", "RPUSH jobs a b", "LSET jobs 0 c", "INCR paid", "DW.ONCE $a EXEC")
+    says(replay(file, new.resp, "--only-missing"), "0 keys written")
+    retry()
+    assert new.pipeline("LRANGE jobs 0 -1", "GET paid") == [["c", "b"], "1"]
 
 
 def an_earlier_write_does_not_undo_a_retry(old, new):
@@ -185,7 +214,9 @@ def a_full_disk_keeps_the_tokens_pending(old, new):
 
 
 use_own_mounts()
-play(only_missing_applies_each_write_whole_or_leaves_it_to_the_retry, only_missing_keeps_its_choice_when_a_client_creates_the_keys,
+play(only_missing_leaves_a_write_that_conflicts_with_a_retry_to_its_client, only_missing_leaves_a_write_that_the_log_does_not_show_to_its_client,
+     a_replay_fails_if_it_records_a_write_that_it_has_not_applied_whole,
+     only_missing_applies_each_write_whole_or_leaves_it_to_the_retry, only_missing_keeps_its_choice_when_a_client_creates_the_keys,
      only_missing_leaves_a_moved_element_and_a_flush_to_the_retry, an_earlier_write_does_not_undo_a_retry, a_late_resume_finishes_a_pending_transaction,
      the_router_asks_the_primary_about_tokens, a_skipped_key_keeps_its_old_name, a_later_value_does_not_bring_in_a_revoked_write,
      a_primary_whose_clock_is_behind_records_the_tokens, a_transaction_outlasts_the_retention_of_tokens, a_full_disk_keeps_the_tokens_pending)
