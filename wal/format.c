@@ -132,6 +132,12 @@ static const struct {
      * @block rebuilt-collections: The block has the cluster's first [rebuilt
      *   collection](engine/collections/README.md#long-writes). */
     {BLOCK_FEATURE_REBUILT_COLLECTIONS, "rebuilt-collections"},
+    /* @enabled-by extended-merge: The first write to a linked counter, or change or end of a linked key's TTL, once
+     *   [all linked clusters support it](docs/operations/regions.md#upgrades). Also the first use of what earlier
+     *   releases refuse on linked keys, the rule `zset`, and `merge unlink`.
+     * @block extended-merge: The block has the cluster's first [extended merge record](engine/merge/RECORDS.md), or
+     *   a setting that needs such records. */
+    {BLOCK_FEATURE_EXTENDED_MERGE, "extended-merge"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

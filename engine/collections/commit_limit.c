@@ -22,7 +22,7 @@ int collection_expect_changes(const struct collection *c, uint64_t elements, uin
   if (rc) return rc;
   if (write_view_on_worker(v) && write_view_worker_prepares(v))
     return refuse(elements, "a prepared transaction", DW_MAX_PREPARED_BYTES);
-  if (logged > DW_MAX_LINKED_COMMIT_BYTES && write_view_has_trigger(v, c->key.data, c->key.n))
+  if (logged > DW_MAX_LINKED_COMMIT_BYTES && write_view_has_element_trigger(v, c->key.data, c->key.n))
     return refuse(elements, "a commit with linked keys", DW_MAX_LINKED_COMMIT_BYTES);
   if (logged <= DW_MAX_BATCH_BYTES) return DW_OK;
   const uint64_t kept = c->count > elements ? c->count - elements : 0;

@@ -211,7 +211,7 @@ int map_put(struct collection *c, struct slice field, struct slice value, uint64
 int map_add_member(struct collection *c, struct slice member, uint64_t *added, bool *stored) {
   struct map_entry e;
   const int rc = map_find(c, member, &e);
-  if (rc || (e.found && !(c->keyspace.log && write_view_has_trigger(c->keyspace.log, c->key.data, c->key.n))))
+  if (rc || (e.found && !(c->keyspace.log && write_view_has_element_trigger(c->keyspace.log, c->key.data, c->key.n))))
     return rc;
   *added += !e.found;
   *stored = true;

@@ -5,7 +5,7 @@
 #include "engine/collections/records.h"
 #include "engine/store/store.h"
 
-#define SCORE_BYTES 8u
+#define SCORE_BYTES ZSET_SCORE_BYTES
 #define SIGN (1ull << 63)
 
 static uint64_t sortable(double score) {
@@ -13,6 +13,10 @@ static uint64_t sortable(double score) {
   if (score == 0) return SIGN;
   memcpy(&bits, &score, sizeof bits);
   return bits & SIGN ? ~bits : bits | SIGN;
+}
+
+void zset_score_put(double score, uint8_t out[ZSET_SCORE_BYTES]) {
+  put_big_endian(out, sortable(score), SCORE_BYTES);
 }
 
 double zset_score_of(struct slice value) {

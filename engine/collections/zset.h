@@ -6,6 +6,8 @@
 #include "engine/collections/map.h"
 #include "engine/collections/tree.h"
 
+#define ZSET_SCORE_BYTES 8u
+void zset_score_put(double score, uint8_t out[ZSET_SCORE_BYTES]);
 double zset_score_of(struct slice value); /* decodes the value of a map entry that was found */
 
 /* These two use up the entry, which must be the result of the collection's latest lookup. A score must not be NaN, and

@@ -30,7 +30,7 @@ struct conditional_writes {
   uint64_t used_ns;             /* when `logged` was last needed */
   dw_batch out;                 /* the operations of the write that is being decided */
   struct buf bodies, scratch;
-  struct buf increments; /* of that write: an array of struct wal_added */
+  struct buf increments; /* of that write: an array of struct operation_note */
   struct buf records;    /* the spare body for the trigger's records */
   uint32_t hinted[256];  /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
   struct wait_table writes, readers;

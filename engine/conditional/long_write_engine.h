@@ -91,6 +91,5 @@ void long_write_note_deadline(struct write_view *, uint64_t deadline_ms); /* of 
 /* Call these around a use of the trigger. If the first returns false, the answer does not matter. */
 bool long_write_begin_reading(struct write_view *);
 void long_write_end_reading(struct write_view *);
-int long_write_note_increment(struct write_view *, uint32_t op, int64_t delta);
 
 #endif

@@ -188,10 +188,6 @@ void long_write_work(dw_engine *e, struct long_write *w) {
   recent_writes_destroy(v.own_writes);
 }
 
-int long_write_note_increment(struct write_view *v, uint32_t op, int64_t delta) {
-  return buf_append(&v->worker->increments, &(struct wal_added){op, delta}, sizeof(struct wal_added));
-}
-
 /* ---- staged commits -------------------------------------------------------------------------------- */
 
 bool write_view_on_worker(const struct write_view *v) {
@@ -205,7 +201,7 @@ bool write_view_worker_prepares(const struct write_view *v) {
 /* A trigger and a prepare need all operations at once. */
 bool write_view_may_stage(struct write_view *v, const void *key, size_t klen) {
   if (v->worker ? v->worker->prepares : !write_view_may_move(v) || v->locking.takes) return false;
-  return v->out->tag && !write_view_has_trigger(v, key, klen) &&
+  return v->out->tag && !write_view_has_element_trigger(v, key, klen) &&
          features_check(v->e, BLOCK_FEATURE_STAGED_RESULTS) == DW_OK;
 }
 

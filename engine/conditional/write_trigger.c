@@ -25,6 +25,13 @@ bool write_view_has_trigger(struct write_view *v, const void *key, size_t klen) 
   return has;
 }
 
+bool write_view_has_element_trigger(struct write_view *v, const void *key, size_t klen) {
+  const struct write_trigger *t = engine_write_trigger(v->e);
+  const bool has = (!v->worker || long_write_begin_reading(v)) && t->in_use && t->ops->has_elements(v->e, key, klen);
+  if (v->worker) long_write_end_reading(v);
+  return has;
+}
+
 int write_view_check_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
   const bool has = (!v->worker || long_write_begin_reading(v)) && has_key(v->e, key, klen);
   const int rc = has ? engine_write_trigger(v->e)->ops->check_increment(v, key, klen, is_fraction) : DW_OK;
@@ -32,10 +39,21 @@ int write_view_check_increment(struct write_view *v, const void *key, size_t kle
   return rc;
 }
 
+int write_view_check_expiry(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
+  return has_key(v->e, key, klen) ? engine_write_trigger(v->e)->ops->check_expiry(v, ns, key, klen) : DW_OK;
+}
+
+static int add_note(struct write_view *v, struct operation_note note) {
+  if (!v->worker && !v->e->conditional_writes->trigger.in_use) return DW_OK;
+  return buf_append(v->worker ? &v->worker->increments : &v->e->conditional_writes->increments, &note, sizeof note);
+}
+
 int write_view_note_increment(struct write_view *v, uint32_t op, int64_t delta) {
-  if (v->worker) return long_write_note_increment(v, op, delta);
-  if (!v->e->conditional_writes->trigger.in_use) return DW_OK;
-  return buf_append(&v->e->conditional_writes->increments, &(struct wal_added){op, delta}, sizeof(struct wal_added));
+  return add_note(v, (struct operation_note){.op = op, .delta = delta});
+}
+
+int write_view_note_ttl_change(struct write_view *v, uint32_t op) {
+  return add_note(v, (struct operation_note){.op = op, .only_ttl = 1});
 }
 
 /* ---- running --------------------------------------------------------------------------------------- */
@@ -68,8 +86,8 @@ static int add_records(const struct trigger_ops *ops, dw_batch *to, const struct
 static inline struct triggering_write describe(struct slice own, const dw_batch *decided,
                                                const struct buf *increments) {
   struct triggering_write w = {.own = {.body = own.data, .body_bytes = (uint32_t)own.n},
-                               .increments = (const struct wal_added *)(void *)increments->data,
-                               .increments_n = increments->len / sizeof(struct wal_added)};
+                               .notes = (const struct operation_note *)(void *)increments->data,
+                               .notes_n = increments->len / sizeof(struct operation_note)};
   if (decided->ops)
     w.decided =
         (struct wal_commit){decided->ops, decided->body.data + decided->ext_bytes,
@@ -91,8 +109,10 @@ static int run(struct write_view *v, const struct triggering_write *w, struct bu
   v->own_writes_bytes = records->len = 0;
   *v->out = (dw_batch){.body = *records, .tag = decided.tag};
   const int rc = ops->run(v, w, v->out);
+  const uint32_t features = v->out->features;
   *records = v->out->body;
   *v->out = decided;
+  v->out->features |= features;
   return rc || !records->len ? rc : add_records(ops, v->out, &w->decided, records);
 }
 
@@ -162,6 +182,7 @@ int write_trigger_adopt(struct write_view *v, const struct long_write *w) {
   t->internal = true;
   if (w->prepares) return DW_OK; /* the trigger has only checked it; the commit gets the records */
   if (added.op_count && v->out->kind == BATCH_PLAIN) v->out->kind = BATCH_NEWER;
+  v->out->features |= w->out.features;
   return t->ops->adopt(v, w->trigger_state, &added, v->out);
 }
 

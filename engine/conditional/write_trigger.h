@@ -10,11 +10,18 @@
 #include "engine/conditional/conditional_write.h"
 #include "wal/format.h"
 
+/* What an operation does not show: that it is an increment, or changes only the expiry time of a string. */
+struct operation_note {
+  uint32_t op;
+  uint32_t only_ttl; /* 0 or 1; the struct has no padding, so lists can be compared as bytes */
+  int64_t delta;
+};
+
 /* A write after its decide function. */
 struct triggering_write {
   struct wal_commit own, decided;     /* the request's own operations, and those that follow them */
-  const struct wal_added *increments; /* in rising order; they refer to `decided` */
-  size_t increments_n;
+  const struct operation_note *notes; /* in rising order; they refer to `decided` */
+  size_t notes_n;
 };
 
 #define TRIGGER_SHORT_RECORDS 2048u /* the leader reads about this many records for one write */
@@ -26,13 +33,18 @@ struct trigger_ops {
   /* Runs before each write is decided. Sets `loaded` and `in_use`, and has the errors of write_view_get. */
   int (*begin)(struct write_view *);
   bool (*has_key)(const dw_engine *, const uint8_t *key, size_t klen);
+  /* Returns true if the trigger must see each element of such a key in the commit that changes it. */
+  bool (*has_elements)(const dw_engine *, const uint8_t *key, size_t klen);
   /* Returns true if the operations may change such a key. */
   bool (*touches)(const dw_engine *, const uint8_t *body, size_t n);
   /* Returns true if the `ops` operations change only single keys of databases, and no such key. */
   bool (*ignores)(const dw_engine *, const uint8_t *body, size_t n, uint32_t ops);
   int (*check_increment)(struct write_view *, const void *key, size_t klen, bool is_fraction);
+  /* Returns DW_CONFLICT if the sweep must leave this expired key for a later write. */
+  int (*check_expiry)(struct write_view *, uint8_t ns, const void *key, size_t klen);
   /* Refuses the write, or adds the module's records to `out`, which the view reads and which starts empty. `out` may
-   * also get copies of the write's operations. Only those for which `owns_op` returns true are logged. */
+   * also get copies of the write's operations. Only those for which `owns_op` returns true are logged. It may
+   * require features, if `owns_op` accepts the operations that enable them. */
   int (*run)(struct write_view *, const struct triggering_write *, dw_batch *out);
   bool (*owns_op)(const struct wal_op *);
   /* Returns the error for a write whose write_trigger_wait was cut short. Runs with the commit mutex. */
@@ -54,9 +66,14 @@ struct write_trigger *engine_write_trigger(const dw_engine *);
 /* ---- for decide functions -------------------------------------------------------------------------- */
 
 bool write_view_has_trigger(struct write_view *, const void *key, size_t klen);
+bool write_view_has_element_trigger(struct write_view *, const void *key, size_t klen); /* see has_elements */
+/* Like write_view_note_increment, for a put that changes only the expiry time. */
+int write_view_note_ttl_change(struct write_view *, uint32_t op);
 /* Returns the error with which the trigger would refuse an increment of the key. For a decide function that must know
  * this in advance, or whose increment is a fraction. DW_CONFLICT means that the refusal is temporary. */
 int write_view_check_increment(struct write_view *, const void *key, size_t klen, bool is_fraction);
+
+int write_view_check_expiry(struct write_view *, uint8_t ns, const void *key, size_t klen); /* in the leader */
 
 /* ---- for the module -------------------------------------------------------------------------------- */
 

@@ -43,7 +43,7 @@ struct seeing {
   uint64_t tag, now_ms;
   write_view_value_fn see;
   void *arg;
-  bool any_type;
+  bool any_type, also_expired;
   struct value_head head; /* these two are set for FOUND_SPLIT_STRING */
   struct split_string *split;
   uint64_t deadline_ms; /* of the stored value, also if it has expired */
@@ -54,7 +54,7 @@ static int see_stored(void *arg, const char *val, size_t n) {
   struct value_head head = {0};
   const size_t skip = value_tagged(s->tag, val, n) ? value_head_get(s->tag, val, n, &head) : 0;
   s->deadline_ms = head.deadline_ms;
-  if (deadline_passed(head.deadline_ms, s->now_ms)) return DW_NOT_FOUND;
+  if (deadline_passed(head.deadline_ms, s->now_ms) && !s->also_expired) return DW_NOT_FOUND;
   if (head.type == VALUE_SPLIT && s->split && split_reads.need != SPLIT_METADATA) {
     s->head = (struct value_head){.deadline_ms = head.deadline_ms};
     return split_string_parse(&head, val + skip, n - skip, s->split);
@@ -126,7 +126,7 @@ static int look_on_worker(struct write_view *v, const uint8_t *key, size_t klen,
   if (rc || c) return rc ? rc : see_change(v->own_writes, c, s);
   s->now_ms = long_write_expiry_ms(v);
   rc = look_in_store(v, key, klen, s);
-  long_write_note_deadline(v, s->deadline_ms);
+  if (!s->also_expired) long_write_note_deadline(v, s->deadline_ms);
   return rc;
 }
 
@@ -210,6 +210,11 @@ int write_view_get(struct write_view *v, uint8_t ns, const void *key, size_t kle
 int write_view_get_any(struct write_view *v, uint8_t ns, const void *key, size_t klen, write_view_value_fn see,
                        void *arg) {
   return get(v, ns, key, klen, &(struct seeing){.see = see, .arg = arg, .any_type = true});
+}
+
+int write_view_get_expired(struct write_view *v, uint8_t ns, const void *key, size_t klen, write_view_value_fn see,
+                           void *arg) {
+  return get(v, ns, key, klen, &(struct seeing){.see = see, .arg = arg, .any_type = true, .also_expired = true});
 }
 
 int write_view_lock_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {

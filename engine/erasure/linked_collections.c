@@ -1,6 +1,6 @@
-/* Deleting a linked hash or set takes a merge record for each element, and a commit has room for only so many. An
- * erasure therefore removes the elements of a large one in parts. */
-#include "engine/collections/map.h"
+/* Deleting a linked hash, set or sorted set takes a merge record for each element, and a commit has room for only so
+ * many. An erasure therefore removes the elements of a large one in parts. */
+#include "engine/collections/zset.h"
 #include "engine/conditional/write_trigger.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
@@ -15,7 +15,9 @@ struct part {
 };
 
 static uint64_t cost_of_delete(const struct collection *c) {
-  return c->type == VALUE_HASH || c->type == VALUE_SET ? c->bytes + c->count * (c->key.n + RECORD_BYTES) : 0;
+  return c->type == VALUE_HASH || c->type == VALUE_SET || c->type == VALUE_ZSET
+             ? c->bytes + c->count * (c->key.n + RECORD_BYTES)
+             : 0;
 }
 
 static int decide_part(void *arg, struct write_view *v, dw_batch *out) {
@@ -23,14 +25,15 @@ static int decide_part(void *arg, struct write_view *v, dw_batch *out) {
   struct collection c;
   struct map_entry last;
   p->removed = 0;
-  if (!write_view_has_trigger(v, p->key.data, p->key.n)) return DW_OK;
+  if (!write_view_has_element_trigger(v, p->key.data, p->key.n)) return DW_OK;
   int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, p->ns, p->key, VALUE_BYTES);
   for (const uint64_t before = cost_of_delete(&c);
        rc == DW_OK && cost_of_delete(&c) > COMMIT_BYTES && c.count > 1 && before - cost_of_delete(&c) < COMMIT_BYTES &&
        p->removed < TRIGGER_SHORT_RECORDS / 2;
        p->removed++)
-    if ((rc = map_at(&c, c.count - 1, &last)) == DW_OK) rc = map_erase(&c, &last);
-  if (rc == DW_OK && p->removed) rc = collection_save(&c, c.type == VALUE_HASH ? DID_HDEL : DID_SREM);
+    if ((rc = map_at(&c, c.count - 1, &last)) == DW_OK) rc = (c.type == VALUE_ZSET ? zset_erase : map_erase)(&c, &last);
+  if (rc == DW_OK && p->removed)
+    rc = collection_save(&c, c.type == VALUE_HASH ? DID_HDEL : c.type == VALUE_ZSET ? DID_ZREM : DID_SREM);
   collection_close(&c);
   return rc == DW_WRONG_TYPE ? DW_OK : rc;
 }

@@ -272,7 +272,8 @@ static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, 
   struct loaded *l = &x.loaded;
   int rc = load(c, v, record_key, l);
   /* After a change of the rule, the key may still show a value that loses now. */
-  const bool may_show_loser = rc == DW_OK && !l->key.has_field && merge_has_conflict(&l->m->record, &l->rule);
+  const bool may_show_loser =
+      rc == DW_OK && !l->key.has_field && !l->shown.type && merge_has_conflict(&l->m->record, &l->rule);
   x.overwritten = rc == DW_OK && has_overwritten_write(l->m);
   x.counts = !c->restoring || !l->key.has_field; /* a restore counts whole keys */
   if (rc == DW_OK) rc = erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, drop_for, &x);

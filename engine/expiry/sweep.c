@@ -9,6 +9,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/pipeline.h"
 #include "engine/conditional/key_locks.h"
+#include "engine/conditional/write_trigger.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "wal/base/minmax.h"
@@ -152,6 +153,7 @@ static int delete_candidates(struct sweep *s, struct write_view *v, bool expired
   for (struct candidates *d; (d = next_candidate(s, &at));) {
     if (deadline_passed(d->record.deadline_ms, s->now_ms) != expired) continue;
     int rc = write_view_check_unchanged(v, d->record.ns, d->key, d->record.klen, &s->point);
+    if (rc == DW_OK && expired) rc = write_view_check_expiry(v, d->record.ns, d->key, d->record.klen);
     d->should_delete = rc == DW_OK && !write_view_is_locked(v, d->record.ns, d->key, d->record.klen);
     if (d->should_delete) rc = batch_delete_in(out, d->record.ns, d->key, d->record.klen);
     if (rc && rc != DW_CONFLICT) return rc;

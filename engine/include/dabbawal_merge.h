@@ -38,8 +38,24 @@ enum {
  * cluster's, and DW_NOT_FOUND for an unknown name. */
 DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
 
+/* Declares which incarnation (dw_merge_status) is the cluster with this name. Call it in one of the other clusters; the
+ * links pass it on. All clusters then refuse every other incarnation of that name, whose unsent writes are lost.
+ * Errors: DW_INVALID, and DW_NOT_FOUND for an unknown name. */
+DW_API int dw_merge_replace(dw_engine *, const char *name, uint64_t incarnation);
+
+/* Stops sharing the keys that begin with the prefix. They stay, and accept every command again. This cluster then
+ * refuses links that include any of them, until dw_merge_relink. If other clusters go on, they can sell the same
+ * `bounded` stock, so that rule needs DW_MERGE_FORCE. Errors: DW_NOT_FOUND if no such key is linked, and DW_INVALID if
+ * the flag is missing, if a link of this cluster includes such keys, or if only a part of a linked prefix is given. */
+DW_API int dw_merge_unlink(dw_engine *, const void *prefix, size_t prefix_len, unsigned flags);
+/* Allows links for an unlinked prefix again. Its keys then count as new writes. A cluster that has not unlinked it adds
+ * them to the increments that it still has, so the rules `counter`, `bounded`, `hash` and `zset` need DW_MERGE_FORCE.
+ * Errors: DW_NOT_FOUND unless exactly this prefix is unlinked, DW_INVALID if the flag is missing, and DW_CONFLICT while
+ * its merge records are still being deleted. */
+DW_API int dw_merge_relink(dw_engine *, const void *prefix, size_t prefix_len, unsigned flags);
+
 /* Sets the rule for the keys that begin with the prefix, in all databases. The longest prefix applies, and only to
- * linked keys. `rule` is "lww", "prefer:CLUSTER", "home:CLUSTER", "counter", "set", "hash", "bounded" or
+ * linked keys. `rule` is "lww", "prefer:CLUSTER", "home:CLUSTER", "counter", "set", "hash", "zset", "bounded" or
  * "script:CLUSTER"; "none" removes the prefix's rule, or returns DW_NOT_FOUND.
  * Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
  * links pass it on. DW_MERGE_FORCE moves a home without its consent; writes that only the old home has may then
@@ -68,7 +84,14 @@ typedef struct {
   /* 1 if the cluster may have lost writes, and has not caught up with all linked clusters. Until then, writes to its
    * `home` keys and sales of `bounded` stock can fail with DW_CONFLICT. */
   uint64_t recovering;
-  uint64_t reserved[7];
+  /* Tells clusters with the same name apart. A restore, a start from a copy and a forced promotion change it. */
+  uint64_t incarnation;
+  uint64_t replaced; /* 1 if the linked clusters know another incarnation by this name, as far as this one has heard */
+  /* 1 if this incarnation has linked stock or `home` keys from before a restore. See dw_merge_replace. */
+  uint64_t restored_rights;
+  uint64_t older_clusters; /* those that share keys and lack the feature "extended-merge", which may include this one */
+  uint64_t unlinked_prefixes; /* see dw_merge_unlink */
+  uint64_t reserved[2];
 } dw_merge_status;
 /* Gets the cluster's name and the state of its merging, on any node. */
 DW_API int dw_merge_get_status(dw_engine *, dw_merge_status *);
@@ -84,6 +107,7 @@ typedef struct {
   uint64_t written_ms, winner_ms; /* the hybrid times of the two writes */
   const char *cluster, *winner;   /* the clusters that wrote them */
   int winner_deleted;             /* the winning write was a delete */
+  int is_description; /* `value` only describes a collection or increments that were lost, so it cannot be restored */
 } dw_conflict;
 typedef int (*dw_conflict_fn)(void *arg, const dw_conflict *);
 /* Calls `fn` for up to `limit` conflicts whose ids are at least `from_id`, oldest first, like dw_merge_rules. */
@@ -91,7 +115,7 @@ DW_API int dw_conflicts_list(dw_engine *, uint64_t from_id, size_t limit, dw_con
 /* Calls `fn` for one conflict. Errors: DW_NOT_FOUND. */
 DW_API int dw_conflict_get(dw_engine *, uint64_t id, dw_conflict_fn fn, void *arg);
 /* Writes the losing value again, as an ordinary write without an expiry time if that has passed. The options and `lsn`
- * may be NULL. Errors: DW_NOT_FOUND, DW_NOT_HOME. */
+ * may be NULL. Errors: DW_NOT_FOUND, DW_NOT_HOME, DW_INVALID for a description. */
 DW_API int dw_conflict_restore(dw_engine *, const dw_write_options *, uint64_t id, dw_lsn *lsn);
 
 /* ---- the `bounded` rule ---- */

@@ -34,6 +34,12 @@ DABBAWAL_CALL(void, merge_set_name, (engine & db, const std::string &name),
               detail::changed(dw_merge_set_name(db.handle(), name.c_str())));
 DABBAWAL_CALL(void, merge_forget, (engine & db, const std::string &name, unsigned flags = 0),
               detail::changed(dw_merge_forget(db.handle(), name.c_str(), flags)));
+DABBAWAL_CALL(void, merge_replace, (engine & db, const std::string &name, std::uint64_t incarnation),
+              detail::changed(dw_merge_replace(db.handle(), name.c_str(), incarnation)));
+DABBAWAL_CALL(void, merge_unlink, (engine & db, std::string_view prefix, unsigned flags = 0),
+              detail::changed(dw_merge_unlink(db.handle(), prefix.data(), prefix.size(), flags)));
+DABBAWAL_CALL(void, merge_relink, (engine & db, std::string_view prefix, unsigned flags = 0),
+              detail::changed(dw_merge_relink(db.handle(), prefix.data(), prefix.size(), flags)));
 DABBAWAL_CALL(void, merge_set_rule, (engine & db, std::string_view prefix, const std::string &rule, unsigned flags = 0),
               detail::changed(dw_merge_set_rule(db.handle(), prefix.data(), prefix.size(), rule.c_str(), flags)));
 DABBAWAL_CALL(void, merge_rules, (const engine &db, const detail::visitor<dw_merge_rule> &visit),

@@ -1,11 +1,15 @@
 /* The conflict log, in NS_CONFLICTS.
  *
  *   "n"           -> dropped:u64 last:u64 bytes:u64
- *   "c" id:u64be  -> time_ms written_ms winner_ms deadline_ms cluster winner winner_deleted record_key value
+ *   "c" id:u64be  -> time_ms written_ms winner_ms deadline_ms cluster winner flags record_key value
  *
- * The record key has a varint length, and the numbers of a conflict are varints. */
-#include "engine/collections/map.h"
+ * The record key has a varint length, and the numbers of a conflict are varints. A score is stored as text. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "engine/collections/records.h"
+#include "engine/collections/zset.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/erasure/interface/filter.h"
@@ -15,6 +19,7 @@
 #define ID_KEY_BYTES 9u
 #define TOTALS_BYTES 24u
 static const uint8_t TOTALS_KEY = 'n';
+enum { WINNER_DELETED = 1, IS_DESCRIPTION = 2 };
 
 static struct slice id_key(uint64_t id, uint8_t key[ID_KEY_BYTES]) {
   key[0] = 'c';
@@ -57,11 +62,17 @@ static int put_totals(dw_batch *out, const struct conflict_totals *t) {
   return batch_put_in(out, NS_CONFLICTS, &TOTALS_KEY, 1, totals, sizeof totals);
 }
 
-int merge_log_conflict(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_entry *loser,
-                       const struct merge_entry *winner) {
-  const uint64_t numbers[] = {
-      write_view_now_ms(v),  hybrid_time_ms(loser->time), hybrid_time_ms(winner->time),    loser->deadline_ms,
-      loser->origin.cluster, winner->origin.cluster,      winner->kind == MERGE_TOMBSTONE, m->record_key.len};
+static int log_value(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_entry *loser,
+                     const struct merge_entry *winner, unsigned flags) {
+  flags |= winner->kind == MERGE_TOMBSTONE ? WINNER_DELETED : 0;
+  const uint64_t numbers[] = {write_view_now_ms(v),
+                              hybrid_time_ms(loser->time),
+                              hybrid_time_ms(winner->time),
+                              loser->deadline_ms,
+                              loser->origin.cluster,
+                              winner->origin.cluster,
+                              flags,
+                              m->record_key.len};
   uint8_t key[ID_KEY_BYTES], head[8 * VARINT64_BYTES];
   struct conflict_totals t;
   size_t n = 0;
@@ -77,6 +88,32 @@ int merge_log_conflict(struct merge *m, struct write_view *v, dw_batch *out, con
   id_key(++t.last, key);
   if (rc == DW_OK) rc = batch_put_in(out, NS_CONFLICTS, key, sizeof key, m->encoded.data, m->encoded.len);
   return rc ? rc : put_totals(out, &t);
+}
+
+static int log_text(struct merge *m, struct write_view *v, dw_batch *out, struct merge_entry loser,
+                    const struct merge_entry *winner, struct merge_text text, unsigned flags) {
+  loser.value = (const uint8_t *)text.text;
+  loser.vlen = (uint32_t)strlen(text.text);
+  return log_value(m, v, out, &loser, winner, flags);
+}
+
+int merge_log_conflict(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_entry *loser,
+                       const struct merge_entry *winner) {
+  struct merge_key k;
+  struct merge_text score;
+  if (loser->type) return log_text(m, v, out, *loser, winner, merge_home_describe(loser), IS_DESCRIPTION);
+  if (!merge_key_parse(buf_slice(&m->record_key), &k) || merge_rule_of(&m->state, k.key).kind != MERGE_ZSET)
+    return log_value(m, v, out, loser, winner, 0);
+  snprintf(score.text, sizeof score.text, "%.17g", zset_score_of((struct slice){loser->value, loser->vlen}));
+  return log_text(m, v, out, *loser, winner, score, 0);
+}
+
+/* Steps have no time, and may come from several clusters. So the conflict has this cluster and the present time. */
+int merge_log_lost_steps(struct merge *m, struct write_view *v, dw_batch *out, int64_t amount) {
+  const struct merge_entry here = {.origin = m->origin, .time = hybrid_clock_next(&m->clock, merge_write_ms(v))};
+  struct merge_text text;
+  snprintf(text.text, sizeof text.text, "increments of %" PRId64 " in total", amount);
+  return log_text(m, v, out, here, &here, text, IS_DESCRIPTION);
 }
 
 static int ignore_value(void *arg, const struct value_head *head, const char *val, size_t n) {
@@ -104,12 +141,12 @@ int merge_delete_conflict(struct write_view *v, dw_batch *out, uint64_t id) {
 static int report(const struct merge_state *s, struct erasure_filter *filter, uint64_t id, struct slice in,
                   dw_conflict_fn fn, void *arg, bool *erased) {
   dw_conflict c = {.id = id};
-  uint64_t cluster, winner, deleted;
+  uint64_t cluster, winner, flags;
   struct slice record_key;
   struct merge_key k;
   if (!take_varint(&in, &c.time_ms) || !take_varint(&in, &c.written_ms) || !take_varint(&in, &c.winner_ms) ||
       !take_varint(&in, &c.deadline_ms) || !take_varint(&in, &cluster) || !take_varint(&in, &winner) ||
-      !take_varint(&in, &deleted) || !take_bytes(&in, &record_key) || !merge_key_parse(record_key, &k))
+      !take_varint(&in, &flags) || !take_bytes(&in, &record_key) || !merge_key_parse(record_key, &k))
     return dw_fail(DW_CORRUPT, "conflict %llu in the conflict log is damaged", (unsigned long long)id);
   const struct merge_text names[] = {merge_cluster_name(s, cluster), merge_cluster_name(s, winner)};
   c.database = k.database;
@@ -119,7 +156,8 @@ static int report(const struct merge_state *s, struct erasure_filter *filter, ui
   c.value = (dw_bytes){in.data, in.n};
   c.cluster = names[0].text;
   c.winner = names[1].text;
-  c.winner_deleted = deleted != 0;
+  c.winner_deleted = (flags & WINNER_DELETED) != 0;
+  c.is_description = (flags & IS_DESCRIPTION) != 0;
   const int rc = filter ? erasure_filter_conflict(filter, &c, erased) : DW_OK;
   return rc || *erased ? rc : dw_fail_callback(fn(arg, &c));
 }
@@ -184,6 +222,21 @@ struct restore {
   dw_lsn *lsn;
 };
 
+/* This is a client's write, so an expired collection does not exist for it. */
+static int restore_field(struct write_view *v, dw_batch *out, const struct merge_key *k, struct merge_visible value) {
+  const bool is_score = merge_rule_of(&merge_of(write_view_engine(v))->state, k->key).kind == MERGE_ZSET;
+  struct changed_fields f = {0};
+  uint8_t score[ZSET_SCORE_BYTES];
+  if (is_score) {
+    zset_score_put(strtod(merge_printable((struct slice){value.value, value.vlen}).text, NULL), score);
+    value.value = score, value.vlen = sizeof score;
+  }
+  const int rc = merge_change_field(&f, &(struct keyspace){.log = v, .out = out}, k,
+                                    (struct merge_rule){is_score ? MERGE_ZSET : MERGE_HASH, 0}, &value);
+  if (rc) collection_close(&f.c);
+  return rc ? rc : merge_save_fields(&f);
+}
+
 static int decide_restore(void *arg, struct write_view *v, dw_batch *out) {
   const dw_conflict *c = ((const struct restore *)arg)->conflict;
   const struct merge_key k = {c->database, slice_of_bytes(c->key), slice_of_bytes(c->field), c->has_field != 0};
@@ -191,12 +244,15 @@ static int decide_restore(void *arg, struct write_view *v, dw_batch *out) {
                                       .value = c->value.data,
                                       .vlen = c->value.size,
                                       .deadline_ms = c->deadline_ms > write_view_now_ms(v) ? c->deadline_ms : 0};
-  return merge_key_show(v, out, &k, (struct merge_rule){c->has_field ? MERGE_HASH : MERGE_LWW, 0}, &value);
+  return c->has_field ? restore_field(v, out, &k, value) : merge_key_show(v, out, &k, (struct merge_rule){0}, &value);
 }
 
 static int restore(void *arg, const dw_conflict *c) {
   struct restore *r = arg;
   r->conflict = c;
+  if (c->is_description)
+    return dw_fail(DW_INVALID, "this conflict only describes what was lost. Add increments again by hand, and take a "
+                               "collection from a backup of its cluster");
   return conditional_write(r->engine, r->options, NULL, &(struct conditional_write){decide_restore, r}, r->lsn);
 }
 

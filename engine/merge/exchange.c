@@ -45,6 +45,12 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->skipped);
   EACH_ROW(r, &s->progress, ROW_FORGOTTEN)
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
+  EACH_ROW(r, &s->progress, ROW_INCARNATION)
+  if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
+  EACH_ROW(r, &s->progress, ROW_PULLER) {
+    if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
+    if (rc == DW_OK && !merge_is_upgraded(s, r->holder)) rc = encode_within(r, prefix, &out->support);
+  }
   return rc;
 }
 
@@ -72,6 +78,11 @@ int merge_check_families(struct write_view *v, uint64_t families) {
   return rc || families_of(&m->state) == families ? rc : dw_fail(DW_STALE, "this cluster's merge rules have changed");
 }
 
+static bool concerns_all_links(const struct merge_row *r) {
+  return r->kind == ROW_NAME || r->kind == ROW_DROPPED || r->kind == ROW_DROPPED_TIME || r->kind == ROW_UPGRADED ||
+         r->kind == ROW_LEFT;
+}
+
 static int summarize(dw_engine *e, const struct merge_state *s, struct merge_prefixes p, struct merge_summary *out) {
   const struct merge_origin origin = merge_origin_of(e, s->cluster, 0);
   const struct merge_row own = name_row(s);
@@ -80,13 +91,14 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   put_u64(bytes + 8, origin.id);
   memcpy(out->name, s->name, sizeof out->name);
   out->families = families_of(s);
-  out->origin.len = out->rules.len = out->progress.len = out->skipped.len = 0;
+  out->origin.len = out->rules.len = out->progress.len = out->skipped.len = out->support.len = 0;
+  out->incarnation = s->recovery.incarnation;
+  out->has_restored_rights = merge_has_restored_rights(s);
   int rc = buf_append(&out->origin, bytes, sizeof bytes);
   if (rc == DW_OK) rc = merge_row_encode(&own, &out->progress);
-  EACH_ROW(r, &s->progress, ROW_NAME)
-  if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
-  EACH_ROW(r, &s->progress, ROW_DROPPED)
-  if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
+  for (size_t i = 0; rc == DW_OK && i < s->progress.count; i++)
+    if (concerns_all_links(&s->progress.at[i])) rc = merge_row_encode(&s->progress.at[i], &out->progress);
+  if (rc == DW_OK) rc = buf_append(&out->support, &(uint8_t){merge_is_upgraded(s, s->cluster)}, 1);
   EACH_ROW(r, &s->progress, ROW_ERASED_STOCK)
   if (rc == DW_OK && s->recovery.is_needed) rc = merge_row_encode(r, &out->progress);
   EACH_ROW(r, &s->progress, ROW_FORGOTTEN)
@@ -111,6 +123,7 @@ void merge_summary_free(struct merge_summary *s) {
   buf_free(&s->rules);
   buf_free(&s->progress);
   buf_free(&s->skipped);
+  buf_free(&s->support);
 }
 
 /* ---- what a cluster has ---------------------------------------------------------------------------- */
@@ -127,24 +140,12 @@ static dw_lsn held(void *arg, struct merge_origin origin) {
                                                   : UINT64_MAX;
 }
 
-struct merge_filter {
-  struct merge_rows rows;
-  struct merge_origin origin;
-  struct merge_record record;
-};
-
-static uint64_t sender_of(const struct merge_rows *rows) {
-  EACH_ROW(r, rows, ROW_NAME)
-  if (r->number) return r->holder;
-  return 0;
-}
-
 int merge_filter_create(dw_bytes origin, dw_bytes progress, struct merge_filter **out) {
   struct merge_filter *f = calloc(1, sizeof *f);
   *out = NULL;
   if (!f) return dw_fail_nomem(sizeof *f);
   const int rc = merge_rows_decode(&f->rows, slice_of_bytes(progress));
-  f->origin.cluster = sender_of(&f->rows);
+  f->origin.cluster = merge_rows_sender(&f->rows);
   if (origin.size == ORIGIN_BYTES)
     f->origin = (struct merge_origin){get_u64(origin.data), get_u64((const uint8_t *)origin.data + 8)};
   if (rc)
@@ -166,6 +167,26 @@ bool merge_filter_needs(struct merge_filter *f, struct slice key, dw_bytes recor
          !merge_record_covered(&f->record, held, &(struct holdings){&f->rows, f->origin, key});
 }
 
+static bool is_held_or_accepted(struct holdings *h, struct merge_origin origin, dw_lsn lsn, merge_write_fn accept,
+                                void *arg) {
+  struct merge_origin_bytes bytes;
+  put_u64(bytes.cluster, origin.cluster);
+  put_u64(bytes.id, origin.id);
+  return lsn <= held(h, origin) || accept(arg, bytes, lsn);
+}
+
+bool merge_filter_all_lacking(struct merge_filter *f, struct slice key, dw_bytes record, merge_write_fn accept,
+                              void *arg) {
+  const struct merge_record *r = &f->record;
+  struct holdings h = {&f->rows, f->origin, key};
+  bool all = merge_record_decode(&f->record, record.data, record.size) == DW_OK;
+  for (uint32_t i = 0; all && i < r->entries_n; i++)
+    all = is_held_or_accepted(&h, r->entries[i].origin, r->entries[i].lsn, accept, arg);
+  for (uint32_t i = 0; all && i < r->sums_n; i++)
+    all = is_held_or_accepted(&h, r->sums[i].origin, r->sums[i].lsn, accept, arg);
+  return all;
+}
+
 int merge_filter_needs_snapshot(const struct merge_filter *f, dw_bytes skipped, bool *needed) {
   struct merge_rows rows = {0};
   const int rc = merge_rows_decode(&rows, slice_of_bytes(skipped));
@@ -174,10 +195,6 @@ int merge_filter_needs_snapshot(const struct merge_filter *f, dw_bytes skipped, 
   *needed |= r->number > held(&(struct holdings){&f->rows, f->origin, row_prefix(r)}, r->origin);
   merge_rows_free(&rows);
   return rc;
-}
-
-static bool lacks(const struct merge_state *s, const struct merge_row *r) {
-  return r->number > merge_rows_seen(&s->progress, s->cluster, row_prefix(r), r->origin);
 }
 
 bool merge_is_lost_write(dw_engine *e, const struct merge_state *s, struct merge_origin origin, dw_lsn lsn) {
@@ -192,7 +209,7 @@ int merge_filter_has_lost_writes(dw_engine *e, const struct merge_filter *f, boo
   *found = false;
   EACH_ROW(r, &f->rows, ROW_SEEN) {
     if (r->holder != f->origin.cluster && r->holder != EVERY_CLUSTER) continue;
-    *found = *found || (merge_is_lost_write(e, &s, r->origin, r->number) && lacks(&s, r));
+    *found = *found || (merge_is_lost_write(e, &s, r->origin, r->number) && merge_lacks(&s, r));
   }
   merge_state_free(&s);
   return rc;
@@ -208,6 +225,7 @@ int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefix
   for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
     if (merge_rows_match(settings, ROW_LINKED, slice_of_bytes(p.at[i]))) continue;
     struct merge_row linked = merge_row_of(ROW_LINKED, slice_of_bytes(p.at[i]));
+    if ((rc = merge_check_not_unlinked(&m->state, row_prefix(&linked)))) return rc;
     linked.holder = first_lost_lsn ? write_view_lsn(v) : 0;
     linked.origin.id = first_lost_lsn;
     m->trigger->loaded = false;
@@ -236,6 +254,21 @@ static bool same_value(const struct merge_visible *a, const struct merge_visible
          slice_equal((struct slice){a->value, a->vlen}, (struct slice){b->value, b->vlen});
 }
 
+static bool is_ttl_record(const struct merge_key *k, struct merge_rule rule) {
+  return !k->has_field && merge_rule_has_elements(rule.kind);
+}
+
+/* A worker logs the changes of one collection together. */
+static int show_element(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
+                        struct merge_rule rule, const struct merge_visible *shown) {
+  const struct keyspace space = merge_keyspace(v, out);
+  int rc = k->has_field ? merge_change_field(&m->unsaved, &space, k, rule, shown)
+                        : merge_change_deadline(&m->unsaved, &space, k, rule, m->joined.deadline_ms);
+  if (rc) m->unsaved.did = 0;
+  const int saved = rc || !m->pending_lsn ? merge_save_fields(&m->unsaved) : DW_OK;
+  return rc ? rc : saved;
+}
+
 /* Replaces the loaded record with `joined`. */
 static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
                         struct merge_rule rule) {
@@ -246,10 +279,12 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   if (rule.kind == MERGE_BOUNDED) write_trigger_wake(v); /* a sale may be waiting for this stock */
   int rc = recovery_end_refunds(m, v, out, k);
   if (rc == DW_OK) rc = merge_key_apply_rule(m, v, out, k);
-  if (rc == DW_OK && !same_value(&before, &after))
-    rc = m->pending_lsn && k->has_field
-             ? merge_change_field(&m->unsaved, &(struct keyspace){.log = v, .out = out}, k, rule, &after)
-             : merge_key_show(v, out, k, rule, &after);
+  if (rc == DW_OK && (is_ttl_record(k, rule) ? m->joined.extended : !same_value(&before, &after)))
+    rc = merge_rule_has_elements(rule.kind)      ? show_element(m, v, out, k, rule, &after)
+         : after.type && rule.kind == MERGE_HOME ? merge_home_show(m, v, out, k, rule)
+                                                 : merge_key_show(v, out, k, rule, &after);
+  const int64_t lost = merge_new_lost_steps(&m->record, &m->incoming, &m->joined, &rule);
+  if (rc == DW_OK && lost) rc = merge_log_lost_steps(m, v, out, lost);
   for (uint32_t at = 0; rc == DW_OK && (loser = merge_next_new_loser(&m->record, &m->joined, &rule, &at));)
     rc = merge_log_conflict(m, v, out, loser, merge_winner(&m->joined, &rule));
   return rc ? rc : merge_key_store(m, out, &m->joined);
@@ -297,6 +332,15 @@ static bool is_retired(void *arg, struct merge_origin origin) {
   return merge_rows_seen(h->rows, EVERY_CLUSTER, h->key, origin) != 0;
 }
 
+/* If this cluster has a longer TTL that the element's expiry had not seen, it writes the element back. */
+static int undo_early_expiry(struct merge *m, struct write_view *v, const struct merge_key *k, bool *revived) {
+  struct merge_record ttl;
+  if (!k->has_field || m->joined.expired_time == m->record.expired_time) return DW_OK;
+  const int rc = merge_read_ttl(&(struct keyspace){.log = v}, k, &ttl);
+  *revived |= merge_record_outlasts(&ttl, m->joined.expired_time) && merge_revive(&m->joined, &m->record);
+  return rc;
+}
+
 /* Later writes to the key must still overwrite what the other clusters have. */
 static int discard_joined(struct merge *m, dw_batch *out) {
   bool changed = false;
@@ -321,158 +365,27 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
   /* Such a record is from before a change of the rule, so both clusters have deleted its value. */
   if (!merge_rule_fits(rule, &k)) merge_cancel_all(&m->joined);
+  if (rc == DW_OK) rc = undo_early_expiry(m, v, &k, &cancelled);
   if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
   if (rc == DW_OK && check && (changed || cancelled) && (rc = check(arg, m, &k, &cancelled)) == DW_NOT_FOUND)
     return discard_joined(m, out);
   if (rc == DW_OK && cancelled) rc = pass_on(m, v);
   if (rc == DW_OK && cancelled && source) rc = name_dropped(m, &k, source);
   if (rc || !(changed || cancelled)) return rc;
-  const struct merge_entry *fold = merge_new_lost_fold(&m->record, &m->incoming, &m->joined, is_retired, &own);
+  const struct merge_entry *fold = merge_new_lost_fold(&m->record, &m->incoming, &m->joined, &rule, is_retired, &own);
   if (fold) rc = merge_log_conflict(m, v, out, fold, merge_winner(&m->joined, &rule));
   return rc ? rc : store_joined(m, v, out, &k, rule);
+}
+
+int merge_offer_content(struct write_view *v, struct merge_content *content) {
+  struct merge *m;
+  const int rc = merge_begin(v, &m);
+  if (rc == DW_OK) m->content = content;
+  return rc;
 }
 
 int merge_incoming_end(struct write_view *v, dw_batch *out) {
   struct merge *m;
   const int rc = merge_begin(v, &m);
   return rc ? rc : m->pending_lsn ? merge_save_fields(&m->unsaved) : merge_save_mark(m, v, out);
-}
-
-/* ---- progress -------------------------------------------------------------------------------------- */
-
-static int learn_name(struct merge_state *s, struct merge_row name, uint64_t now_ms, bool *changed) {
-  if (name.holder == s->cluster) return DW_OK;
-  EACH_ROW(r, &s->progress, ROW_NAME)
-  if (r->holder == name.holder) return DW_OK;
-  name.number = 0;
-  name.origin.id = now_ms;
-  *changed = true;
-  return merge_rows_add(&s->progress, &name);
-}
-
-int merge_note_known(struct merge *m, dw_batch *out, uint64_t cluster, uint64_t time_ms) {
-  EACH_ROW(r, &m->state.progress, ROW_NAME) {
-    if (r->holder != cluster || r->origin.id <= time_ms) continue;
-    r->origin.id = time_ms;
-    m->trigger->loaded = false;
-    return merge_save_progress(m, out);
-  }
-  return DW_OK;
-}
-
-int merge_incoming_names(struct write_view *v, dw_batch *out, const struct merge_filter *source) {
-  struct merge *m;
-  bool changed = false;
-  int rc = merge_begin(v, &m);
-  if (rc == DW_OK) rc = recovery_notice_earlier_life(m, v, out, &source->rows, &changed);
-  EACH_ROW(r, &source->rows, ROW_NAME)
-  if (rc == DW_OK) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
-  if (changed) m->trigger->loaded = false;
-  return rc || !changed ? rc : merge_save_progress(m, out);
-}
-
-/* Returns true if the sender has dropped writes that `seen` includes and that this cluster lacks. *row describes them.
- */
-static bool find_skipped(const struct merge_state *s, const struct merge_rows *sent, const struct merge_row *seen,
-                         struct merge_row *row) {
-  if (seen->holder != EVERY_CLUSTER && seen->holder != sender_of(sent)) return false;
-  *row = merge_row_of(ROW_SKIPPED, row_prefix(seen));
-  row->origin = seen->origin;
-  EACH_ROW(r, sent, ROW_DROPPED)
-  if (!merge_origin_compare(r->origin, seen->origin)) row->number = least(r->number, seen->number);
-  return lacks(s, row);
-}
-
-/* This cluster may never get those tombstones, but its own writes must overwrite them in a cluster that has them. */
-static int learn_dropped(struct merge_state *s, const struct merge_rows *sent, const struct merge_row *seen,
-                         bool *changed) {
-  struct merge_row row;
-  if (!find_skipped(s, sent, seen, &row)) return DW_OK;
-  return merge_rows_raise(
-      &s->progress, &(struct merge_row){.kind = ROW_DROPPED, .origin = row.origin, .number = row.number}, changed);
-}
-
-int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress) {
-  struct merge *m;
-  struct merge_rows sent = {0};
-  struct merge_row row;
-  bool changed = false;
-  int rc = merge_begin(v, &m);
-  if (rc == DW_OK) rc = merge_rows_decode(&sent, slice_of_bytes(progress));
-  EACH_ROW(seen, &sent, ROW_SEEN)
-  if (rc == DW_OK && find_skipped(&m->state, &sent, seen, &row))
-    rc = merge_rows_raise(&m->state.progress, &row, &changed);
-  merge_rows_free(&sent);
-  if (changed) m->trigger->loaded = false;
-  if (rc || !changed) return rc;
-  rc = merge_save_settings(m, v, out); /* links read the summary again before they send such a commit */
-  return rc ? rc : merge_save_progress(m, out);
-}
-
-/* What another cluster says about this one may be from a history that this one has lost. */
-static int learn_seen(struct merge *m, const struct merge_rows *sent, struct merge_row seen, uint64_t sender,
-                      bool *changed) {
-  struct merge_state *s = &m->state;
-  bool advanced = false;
-  if (seen.holder == s->cluster) return DW_OK;
-  int rc = learn_dropped(s, sent, &seen, changed);
-  if (rc == DW_OK) rc = merge_rows_raise(&s->progress, &seen, &advanced);
-  *changed |= advanced;
-  if (advanced && contact_note_progress(contact_of(&m->contacts, seen.holder), seen.origin.cluster == s->cluster,
-                                        engine_mono_ns(m->engine)))
-    merge_tasks_rescan(m->engine);
-  if (rc || seen.holder != sender || !seen.number) return rc;
-  seen.holder = s->cluster;
-  return merge_rows_raise(&s->progress, &seen, changed);
-}
-
-static void learn_home(struct merge_state *s, const struct merge_row *home, bool *moved) {
-  struct merge_row *own = merge_rows_match(&s->settings, ROW_RULE, row_prefix(home));
-  if (!own || own->prefix_n != home->prefix_n || own->rule.kind != MERGE_HOME || home->rule.kind != MERGE_HOME ||
-      own->holder >= home->holder)
-    return;
-  const uint64_t version = greatest(own->number + (own->rule.cluster != home->rule.cluster), home->number);
-  *own = *home;
-  own->number = version;
-  *moved = true;
-}
-
-int merge_incoming_origin(struct write_view *v, dw_batch *out, struct merge_prefixes p,
-                          struct merge_origin_bytes origin, dw_lsn lsn) {
-  struct merge *m;
-  bool changed = false;
-  int rc = merge_begin(v, &m);
-  for (size_t i = 0; rc == DW_OK && lsn && i < p.count; i++) {
-    struct merge_row seen = merge_row_of(ROW_SEEN, slice_of_bytes(p.at[i]));
-    seen.holder = m->state.cluster;
-    seen.origin = (struct merge_origin){get_u64(origin.cluster), get_u64(origin.id)};
-    seen.number = lsn;
-    m->trigger->loaded = false;
-    rc = merge_rows_raise(&m->state.progress, &seen, &changed);
-  }
-  return rc || !changed ? rc : merge_save_progress(m, out);
-}
-
-int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_bytes progress) {
-  struct merge *m;
-  struct merge_rows rows = {0};
-  bool changed = false, moved = false;
-  int rc = merge_begin(v, &m);
-  if (rc == DW_OK) rc = merge_rows_decode(&rows, slice_of_bytes(progress));
-  const uint64_t sender = sender_of(&rows);
-  for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
-    const struct merge_row *r = &rows.at[i];
-    if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
-    if (!merge_prefixes_match(p, row_prefix(r))) continue;
-    if (r->kind == ROW_SEEN && !merge_agreed_heir(&m->state, r->holder, row_prefix(r)))
-      rc = learn_seen(m, &rows, *r, sender, &changed);
-    if (r->kind == ROW_FORGOTTEN) rc = merge_learn_forgotten(m, v, r, &changed);
-    if (r->kind == ROW_RULE) learn_home(&m->state, r, &moved);
-  }
-  if (rc == DW_OK) rc = recovery_notice_progress(m, &rows, sender, &changed);
-  merge_rows_free(&rows);
-  if (changed) merge_remove_forgotten(&m->state, &changed);
-  if (changed || moved) m->trigger->loaded = false;
-  if (rc == DW_OK && moved) rc = merge_save_settings(m, v, out);
-  return rc || !changed ? rc : merge_save_progress(m, out);
 }

@@ -44,7 +44,10 @@ struct merge_summary {
   char name[DW_CLUSTER_NAME_BYTES];
   struct buf origin, rules, progress; /* `progress` does not change while all clusters are idle */
   struct buf skipped;                 /* the deletes that this cluster has, but its log does not */
-  uint64_t families;                  /* a hash that changes when a prefix gets a rule of another family */
+  struct buf support;                 /* changes when the source must see a new HELLO for merge_note_puller */
+  uint64_t incarnation;
+  bool has_restored_rights;
+  uint64_t families; /* a hash that changes when a prefix gets a rule of another family */
 };
 /* Replaces the summary with the cluster's state at the snapshot, within the prefixes. Returns DW_NOT_FOUND, with a
  * message for the operator, unless the prefixes are linked and all of their keys have records. The name and the
@@ -64,8 +67,8 @@ void merge_note_time(dw_engine *, uint64_t source, struct linked_time);
 struct linked_time merge_time(dw_engine *, uint64_t wall_ms);
 
 /* Returns DW_INVALID, with a message that names the key, if linking the prefixes would include a key that its rule
- * cannot merge. Call it first, because linking cannot be undone and would refuse all writes to that key. It blocks, and
- * accepts the keys that it has not reached after 2 seconds. */
+ * cannot merge. Call it first, because linking would refuse all writes to that key. It also refuses an unlinked prefix.
+ * It blocks, and accepts the keys that it has not reached after 2 seconds. */
 int merge_check_existing_keys(dw_engine *, struct merge_prefixes);
 
 /* Tells which records a puller lacks, from the origin and the progress of its summary. Errors: DW_CORRUPT. */
@@ -73,10 +76,41 @@ struct merge_filter;
 int merge_filter_create(dw_bytes origin, dw_bytes progress, struct merge_filter **);
 void merge_filter_destroy(struct merge_filter *);                                  /* accepts NULL */
 bool merge_filter_needs(struct merge_filter *, struct slice key, dw_bytes record); /* `key` is the user's key */
+/* Returns true if `accept` does so for each write in the record that the puller lacks. */
+typedef bool (*merge_write_fn)(void *arg, struct merge_origin_bytes, dw_lsn);
+bool merge_filter_all_lacking(struct merge_filter *, struct slice key, dw_bytes record, merge_write_fn accept,
+                              void *arg);
 /* Sets *needed if the puller lacks any of the deletes in a summary's `skipped`. */
 int merge_filter_needs_snapshot(const struct merge_filter *, dw_bytes skipped, bool *needed);
 /* Sets *found if the puller has writes that this cluster made and has lost. Reads the store. */
 int merge_filter_has_lost_writes(dw_engine *, const struct merge_filter *, bool *found);
+
+/* Notes in the background that the cluster of this HELLO pulls the prefixes, and what it knows of other pullers. */
+void merge_note_puller(dw_engine *, const struct merge_filter *, struct merge_prefixes);
+
+/* ---- collections with the rule `home` -------------------------------------------------------------- */
+
+/* The record of such a key holds only the collection's metadata. A link sends the elements in pieces before the record:
+ * either the changes of one commit, or a copy. A piece is borrowed for the call. */
+typedef int (*merge_piece_fn)(void *arg, dw_bytes piece);
+bool merge_record_has_collection(dw_bytes record);
+
+/* The first indexes the changes of a commit, which must outlive the index. The second visits those of one record's key.
+ */
+int merge_index_changes(const struct wal_commit *, uint64_t tag, struct buf *index);
+int merge_each_change(const struct buf *index, uint64_t tag, dw_bytes record_key, merge_piece_fn, void *arg);
+
+/* Reads a large collection at a snapshot, which must outlive the copy. Zero-initialize it. */
+struct merge_copy {
+  bool is_open;
+  dw_iter *it; /* NULL if the key is missing or has expired */
+  size_t id_n;
+};
+/* Leaves the copy closed unless the record shows a large collection. */
+int merge_copy_open(struct merge_copy *, dw_snapshot *, dw_bytes record_key, dw_bytes record);
+/* Passes one piece of about this size to the function, and closes the copy after the last. */
+int merge_copy_next(struct merge_copy *, size_t bytes, merge_piece_fn, void *arg);
+void merge_copy_close(struct merge_copy *);
 
 /* ---- for decide functions -------------------------------------------------------------------------- */
 
@@ -101,8 +135,29 @@ uint64_t merge_write_ms(struct write_view *);
 /* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. `first_lost_lsn` is 0,
  * unless the prefixes were linked in a history that this cluster has lost. It is then the first LSN that may differ. */
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes, dw_lsn first_lost_lsn);
-/* Returns DW_CONFLICT if this cluster has forgotten the source of a link. Call it first in each write of the link. */
-int merge_check_source(struct write_view *, struct merge_origin_bytes);
+/* Returns DW_CONFLICT if this cluster has forgotten the source of a link, or knows another cluster by its name. Call it
+ * first in each write of the link. */
+struct merge_source {
+  struct merge_origin_bytes origin;
+  uint64_t incarnation; /* 0 for an older release */
+  bool has_restored_rights;
+  bool succeeds; /* the link has pulled from an earlier incarnation at the same addresses */
+};
+int merge_check_source(struct write_view *, dw_batch *out, const struct merge_source *);
+/* The decide functions of dw_merge_replace, dw_merge_unlink and dw_merge_relink. The last needs an epoch that began
+ * after the prefix was unlinked. */
+struct merge_replacement {
+  const char *name;
+  uint64_t incarnation;
+};
+int merge_decide_replace(void *merge_replacement, struct write_view *, dw_batch *out);
+struct merge_unlinking {
+  dw_bytes prefix;
+  unsigned flags;
+};
+int merge_check_unlinking(const char *function, const dw_engine *, const struct merge_unlinking *); /* the arguments */
+int merge_decide_unlink(void *merge_unlinking, struct write_view *, dw_batch *out);
+int merge_decide_relink(void *merge_unlinking, struct write_view *, dw_batch *out);
 /* Returns DW_STALE unless this cluster still has the `families` of the summary that the source has compared. */
 int merge_check_families(struct write_view *, uint64_t families);
 /* Sees the merge's `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It
@@ -117,6 +172,14 @@ typedef int (*merge_check_fn)(void *arg, struct merge *, const struct merge_key 
  * `check` may be NULL. */
 int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_bytes record,
                    const struct merge_filter *source, merge_check_fn check, void *arg);
+/* The pieces that have come before a record. If they are not enough, merge_incoming sets `needs_copy` and returns
+ * DW_STALE. */
+struct merge_content {
+  struct buf pieces; /* of dw_bytes */
+  bool needs_copy;
+};
+/* Makes the write's later calls of merge_incoming use the content, which the caller updates for each. */
+int merge_offer_content(struct write_view *, struct merge_content *);
 /* Call it once, after the write's last merge_incoming. */
 int merge_incoming_end(struct write_view *, dw_batch *out);
 /* Notes the clusters in the progress of a snapshot. An erasure covers only the values of clusters that were known when

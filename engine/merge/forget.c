@@ -80,17 +80,10 @@ int merge_refuse_forgotten(const char *name, const char *forgotten) {
                  name, forgotten, forgotten);
 }
 
-int merge_check_source(struct write_view *v, struct merge_origin_bytes origin) {
-  struct merge *m;
-  const uint64_t cluster = get_u64(origin.cluster);
-  const int rc = merge_begin(v, &m);
-  if (rc || !merge_is_forgotten(&m->state, cluster)) return rc;
-  return merge_refuse_forgotten(m->state.name, merge_cluster_name(&m->state, cluster).text);
-}
-
 static int check_forgettable(const struct merge_state *s, const struct merge_forget *f, uint64_t cluster) {
   bool known = false, has_stock = false;
   EACH_ROW(r, &s->progress, ROW_NAME) known |= r->holder == cluster;
+  EACH_ROW(r, &s->progress, ROW_PULLER) known |= r->holder == cluster;
   EACH_ROW(r, &s->settings, ROW_RULE) has_stock |= r->rule.kind == MERGE_BOUNDED;
   if (cluster == s->cluster)
     return dw_fail(DW_INVALID, "the cluster %s cannot forget itself; send the command to one that remains", s->name);

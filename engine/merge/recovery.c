@@ -35,15 +35,20 @@ static struct merge_row *erased_stock_row(const struct merge_rows *progress) {
 /* An earlier release lets only stock wait. If it has already written since the gap, an upgrade stops nothing else. */
 void recovery_judge(dw_engine *e, struct merge_state *s) {
   struct merge_recovery *r = &s->recovery;
-  if (!r->has_owner) return;
   const struct hash128 id = engine_cluster_id(e);
   const dw_history history = history_get(e);
+  const uint64_t parts[] = {hash64(&id, sizeof id), history.gap_epoch};
+  r->incarnation = greatest(hash64(parts, sizeof parts), (uint64_t)1);
+  r->has_gap = history.gap_epoch != 0;
+  if (!r->has_owner) return;
+  const uint64_t known = merge_known_incarnation(s, s->cluster, s->cluster, (struct slice){0});
+  r->is_replaced = known && known != r->incarnation;
   const bool has_new_gap = history.gap_epoch && history.gap_epoch != r->passed_gap;
   const dw_lsn written_until = has_new_gap ? engine_epoch_end(e, s->marked.id) : 0;
   const bool has_gone_on =
       written_until > history.gap_lsn && written_until != UINT64_MAX && !erased_stock_row(&s->progress);
-  r->is_needed = has_new_gap || !hash128_eq(&id, &r->owner);
-  r->is_catching_up = hash128_eq(&r->owner, &catching_up) || (has_new_gap && !has_gone_on);
+  r->is_needed = has_new_gap || r->is_replaced || !hash128_eq(&id, &r->owner);
+  r->is_catching_up = hash128_eq(&r->owner, &catching_up) || r->is_replaced || (has_new_gap && !has_gone_on);
   r->gap_lsn = has_new_gap || r->is_catching_up ? history.gap_lsn : UINT64_MAX;
 }
 
@@ -125,6 +130,11 @@ static enum own_writes own_writes_in(const struct merge *m, uint64_t cluster, co
   return found;
 }
 
+static bool knows_another_incarnation(const struct merge_state *s, uint64_t cluster, struct slice key) {
+  const uint64_t known = merge_known_incarnation(s, cluster, s->cluster, key);
+  return known && known != s->recovery.incarnation;
+}
+
 /* A cluster without any of this one's writes may not pull at all, so recent news of it from another one must do. */
 static bool is_awaited(const struct merge *m, uint64_t cluster, const struct slice *key) {
   const struct merge_state *s = &m->state;
@@ -140,7 +150,9 @@ static bool is_awaited(const struct merge *m, uint64_t cluster, const struct sli
 
 static uint64_t find_awaited(const struct merge *m, const struct slice *key) {
   EACH_ROW(r, &m->state.progress, ROW_SEEN) {
-    if (is_of_other_cluster(&m->state, r) && covers(r, key) && is_awaited(m, r->holder, key)) return r->holder;
+    if (!is_of_other_cluster(&m->state, r) || !covers(r, key)) continue;
+    if (knows_another_incarnation(&m->state, r->holder, key ? *key : row_prefix(r)) || is_awaited(m, r->holder, key))
+      return r->holder;
   }
   return 0;
 }
@@ -152,6 +164,12 @@ uint64_t recovery_awaited(const struct merge *m, struct slice key) {
 int recovery_check(const struct merge *m, struct slice key, const char *action) {
   const uint64_t awaited = recovery_awaited(m, key);
   if (!awaited) return DW_OK;
+  if (m->state.recovery.is_replaced)
+    return dw_fail(
+        DW_CONFLICT,
+        "nothing was done: this cluster was restored, copied or replaced, so it cannot %s until it has caught "
+        "up with the cluster %s, which knows another cluster by this name; see `dabbawal link list` there",
+        action, merge_cluster_name(&m->state, awaited).text);
   return dw_fail(
       DW_CONFLICT,
       "nothing was done: this cluster was restored from a backup, copied, rebuilt or promoted by force, so it "
@@ -180,7 +198,11 @@ int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *wa
   *waiting = w.stock || w.other;
   if (*waiting && merge_origin_compare(s->marked, m->origin)) (void)merge_writer_of(m, v);
   if (s->recovery.is_catching_up && !w.other) merge_upkeep_settings_changed(m, write_view_lsn(v));
-  const int rc = w.other ? DW_OK : settle_erased_stock(m, v, out);
+  bool is_sole_heir = false; /* the clusters that knew another incarnation are forgotten */
+  int rc = w.other ? DW_OK : settle_erased_stock(m, v, out);
+  if (rc == DW_OK && !w.other && s->recovery.is_replaced)
+    rc = merge_declare_incarnation(m, v, s->cluster, s->recovery.incarnation, &is_sole_heir);
+  if (rc == DW_OK && is_sole_heir) rc = merge_save_progress(m, out);
   return rc ? rc : put_owner(m, out, w.other ? catching_up : w.stock ? only_stock_waits : engine_cluster_id(m->engine));
 }
 

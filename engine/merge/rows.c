@@ -60,7 +60,7 @@ static bool take_row(struct slice *in, struct merge_row *r) {
   struct slice prefix, name;
   uint64_t kind, rule;
   if (!take_varint(in, &kind) || kind > 127 || !take_bytes(in, &prefix) || prefix.n > DW_MAX_PREFIX_BYTES ||
-      !take_bytes(in, &name) || name.n >= DW_CLUSTER_NAME_BYTES || !take_varint(in, &rule) || rule > MERGE_SCRIPT)
+      !take_bytes(in, &name) || name.n >= DW_CLUSTER_NAME_BYTES || !take_varint(in, &rule) || rule > MERGE_ZSET)
     return false;
   r->kind = (uint8_t)kind;
   r->prefix_n = (uint8_t)prefix.n;
@@ -93,6 +93,22 @@ bool merge_knew(const struct merge_rows *rows, uint64_t cluster, uint64_t time_m
   EACH_ROW(r, rows, ROW_NAME)
   if (r->holder == cluster) return r->origin.id <= time_ms;
   return false;
+}
+
+uint64_t merge_rows_sender(const struct merge_rows *rows) {
+  EACH_ROW(r, rows, ROW_NAME)
+  if (r->number) return r->holder;
+  return 0;
+}
+
+bool merge_rows_remove(struct merge_rows *rows, uint8_t kind, uint64_t holder, struct slice prefix) {
+  const size_t before = rows->count;
+  for (size_t i = before; i-- > 0;) {
+    const struct merge_row *r = &rows->at[i];
+    if (r->kind == kind && (!holder || r->holder == holder) && slice_begins(row_prefix(r), prefix))
+      memmove(&rows->at[i], &rows->at[--rows->count], sizeof *r);
+  }
+  return rows->count != before;
 }
 
 bool merge_rows_ready(const struct merge_rows *rows, struct slice prefix) {
@@ -129,7 +145,8 @@ dw_lsn merge_rows_seen(const struct merge_rows *rows, uint64_t holder, struct sl
 
 /* ---- text ------------------------------------------------------------------------------------------ */
 
-static const char *const rule_names[] = {"lww", "prefer:", "home:", "counter", "set", "hash", "bounded", "script:"};
+static const char *const rule_names[] = {"lww",  "prefer:", "home:",   "counter", "set",
+                                         "hash", "bounded", "script:", "zset"};
 
 bool merge_name_valid(const char *name) {
   const size_t n = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.");
@@ -137,7 +154,7 @@ bool merge_name_valid(const char *name) {
 }
 
 int merge_rule_parse(const char *text, struct merge_row *r) {
-  for (unsigned kind = 0; kind <= MERGE_SCRIPT; kind++) {
+  for (unsigned kind = 0; kind <= MERGE_ZSET; kind++) {
     const size_t n = strlen(rule_names[kind]);
     const bool names_cluster = rule_names[kind][n - 1] == ':';
     if (strncmp(text, rule_names[kind], n) != 0 || (names_cluster ? !merge_name_valid(text + n) : text[n] != 0))
@@ -146,8 +163,9 @@ int merge_rule_parse(const char *text, struct merge_row *r) {
     r->rule = (struct merge_rule){kind, names_cluster ? merge_cluster_id(r->name, strlen(r->name)) : 0};
     return DW_OK;
   }
-  return dw_fail(DW_INVALID, "unknown merge rule: use lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded "
-                             "or script:CLUSTER");
+  return dw_fail(DW_INVALID,
+                 "unknown merge rule: use lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, zset, bounded "
+                 "or script:CLUSTER");
 }
 
 struct merge_text merge_rule_text(const struct merge_row *r) {

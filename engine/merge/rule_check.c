@@ -1,5 +1,6 @@
 /* Checks that the records of a prefix fit its new rule (state.h). The caller's thread scans a snapshot, so that no
  * writer waits. The log leader then checks only the records that were written since. */
+#include "engine/format/features.h"
 #include "engine/merge/state.h"
 
 struct check {
@@ -16,11 +17,14 @@ static bool begin(struct check *c, dw_engine *e, const struct merge_state *s, co
   *c = (struct check){.e = e, .state = s, .prefix = slice_of_bytes(change->prefix)};
   c->before = merge_rule_of(s, c->prefix);
   c->after = merge_rule_parse(change->rule, &row) ? merge_outer_rule(s, c->prefix) : row.rule;
-  return s->any_linked && merge_rule_family(c->before.kind) != merge_rule_family(c->after.kind);
+  const bool ends_home = c->before.kind == MERGE_HOME && c->after.kind != MERGE_HOME &&
+                         engine_features(e) & BLOCK_FEATURE_EXTENDED_MERGE; /* it may have collections */
+  return s->any_linked && (ends_home || merge_rule_family(c->before.kind) != merge_rule_family(c->after.kind));
 }
 
 static bool is_affected(const struct check *c, struct slice record_key, struct merge_key *k) {
-  if (!merge_key_parse(record_key, k) || !slice_begins(k->key, c->prefix)) return false;
+  if (!merge_key_parse(record_key, k) || !slice_begins(k->key, c->prefix) || !merge_is_linked(c->state, k->key))
+    return false;
   const struct merge_row *rule = merge_rows_match(&c->state->settings, ROW_RULE, k->key);
   return !rule || rule->prefix_n <= c->prefix.n;
 }

@@ -58,6 +58,32 @@ int dw_merge_forget(dw_engine *e, const char *name, unsigned flags) {
                                 : invalid_name();
 }
 
+int dw_merge_replace(dw_engine *e, const char *name, uint64_t incarnation) {
+  CANCEL_GUARD;
+  if (!e || !name) return dw_fail_null("dw_merge_replace", e ? "the name" : "the engine");
+  if (!incarnation) return dw_fail(DW_INVALID, "an incarnation is never 0");
+  if (!merge_name_valid(name)) return invalid_name();
+  return write_settings(e, merge_decide_replace, &(struct merge_replacement){name, incarnation});
+}
+
+int merge_check_unlinking(const char *function, const dw_engine *e, const struct merge_unlinking *x) {
+  if (!e || (x->prefix.size && !x->prefix.data)) return dw_fail_null(function, e ? "the prefix" : "the engine");
+  if (x->flags & ~(unsigned)DW_MERGE_FORCE) return dw_fail(DW_INVALID, "%s: unknown flags", function);
+  if (x->prefix.size <= DW_MAX_PREFIX_BYTES) return DW_OK;
+  return dw_fail(DW_INVALID, "a prefix is limited to %u bytes", DW_MAX_PREFIX_BYTES);
+}
+
+int dw_merge_relink(dw_engine *e, const void *prefix, size_t prefix_len, unsigned flags) {
+  CANCEL_GUARD;
+  struct merge_unlinking x = {{prefix, prefix_len}, flags};
+  struct engine_positions now;
+  int rc = merge_check_unlinking("dw_merge_relink", e, &x);
+  if (rc || (rc = write_settings(e, merge_decide_relink, &x)) != DW_STALE) return rc;
+  engine_positions(e, &now);
+  rc = engine_begin_above(e, now.epoch);
+  return rc ? rc : write_settings(e, merge_decide_relink, &x);
+}
+
 /* ---- rules ----------------------------------------------------------------------------------------- */
 
 static bool removes(const char *rule) {
@@ -132,6 +158,13 @@ static int check_home_is_known(const struct merge_state *s, const struct merge_r
                  s->name, row->name);
 }
 
+/* An older release cannot decode the rule. */
+static int allow_zset(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_rule_change *change) {
+  const int rc = merge_check_support(&m->state, slice_of_bytes(change->prefix), false, "the rule zset");
+  if (rc || change->flags & DW_MERGE_DRY_RUN) return rc ? rc : features_check(m->engine, BLOCK_FEATURE_EXTENDED_MERGE);
+  return write_view_require_feature(v, out, BLOCK_FEATURE_EXTENDED_MERGE);
+}
+
 int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   struct merge_rule_change *change = arg;
   struct merge_row row = merge_row_of(ROW_RULE, slice_of_bytes(change->prefix));
@@ -150,6 +183,7 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
                                                                           : merge_check_since_scan(m, v, change);
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_home_is_known(&m->state, &row);
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_reservations(m, v, row_prefix(&row), row.rule);
+  if (rc == DW_OK && row.rule.kind == MERGE_ZSET) rc = allow_zset(m, v, out, change);
   row.number = old ? old->number + 1 : 1;
   return rc || change->flags & DW_MERGE_DRY_RUN ? rc : replace_row(m, v, out, old, &row);
 }
@@ -207,7 +241,12 @@ int dw_merge_get_status(dw_engine *e, dw_merge_status *out) {
   if (rc == DW_OK) rc = merge_conflict_totals(&k, &t);
   *out = (dw_merge_status){.conflicts = t.last - t.dropped, .conflict_bytes = t.bytes, .conflicts_total = t.last};
   out->recovering = s.any_linked && s.recovery.is_needed;
+  out->incarnation = s.recovery.incarnation;
+  out->replaced = s.recovery.is_replaced;
+  out->restored_rights = merge_has_restored_rights(&s);
+  out->older_clusters = merge_count_older(&s);
   memcpy(out->name, s.name, sizeof out->name);
+  EACH_ROW(r, &s.settings, ROW_UNLINKED) out->unlinked_prefixes++;
   EACH_ROW(r, &s.settings, ROW_RULE) out->rules++;
   EACH_ROW(r, &s.settings, ROW_LINKED) out->linked_prefixes++, out->pending_prefixes += !r->number;
   EACH_ROW(r, &s.progress, ROW_NAME) out->clusters += !merge_is_forgotten(&s, r->holder);

@@ -73,7 +73,7 @@ static bool origin_is_retired(void *arg, struct merge_origin origin) {
 bool origin_may_fold(void *arg, struct merge_origin origin) {
   const struct stability *at = arg;
   return origin_is_retired(arg, origin) &&
-         (merge_rule_of(at->state, at->key).kind != MERGE_COUNTER ||
+         (merge_rule_of(at->state, at->key).kind == MERGE_BOUNDED ||
           merge_rows_seen(at->absence, EVERY_CLUSTER, at->key, origin) == seen_by_any(at->state, at->key, origin));
 }
 
@@ -94,24 +94,22 @@ bool stability_next_retired(const struct merge_state *s, struct merge_origin cur
 }
 
 static bool has_old_sums(struct stability *at, const struct merge_record *record, const struct merge_rule *rule) {
-  struct merge_visible v;
   bool any = false;
   for (uint32_t i = 0; i < record->sums_n; i++) {
     const struct merge_sum *sum = &record->sums[i];
-    const bool may_fold = rule->kind == MERGE_COUNTER || sum->origin.cluster == at->current.cluster;
+    const bool may_fold = rule->kind != MERGE_BOUNDED || sum->origin.cluster == at->current.cluster;
     any |= may_fold && sum_counts(sum) && origin_may_fold(at, sum->origin);
   }
-  if (any) merge_visible(record, rule, &v);
-  return any && v.exists && !v.deadline_ms;
+  return any && merge_may_fold(record, rule);
 }
 
 /* Two folds of the same sums must never be concurrent. So only the cluster with the lowest id folds a counter, and a
  * cluster folds only when no fold of its earlier origins can still come back. */
 static bool should_fold(struct stability *at, const struct merge_record *record, const struct merge_rule *rule) {
   const struct merge_state *s = at->state;
-  if ((rule->kind != MERGE_COUNTER && rule->kind != MERGE_BOUNDED) || !has_old_sums(at, record, rule)) return false;
+  if (merge_rule_family(rule->kind) == MERGE_LWW || !has_old_sums(at, record, rule)) return false;
   EACH_ROW(r, &s->progress, ROW_SEEN) {
-    if (rule->kind == MERGE_COUNTER && is_member(s, r) && r->holder < s->cluster &&
+    if (rule->kind != MERGE_BOUNDED && is_member(s, r) && r->holder < s->cluster &&
         slice_begins(at->key, row_prefix(r)))
       return false;
   }
@@ -161,6 +159,8 @@ enum merge_garbage stability_judge(struct stability *at, struct merge_record *r)
   if (stability_find_unlisted(at, r, &row)) return after_recovery(at, row_prefix(&row), true, GARBAGE_UNLISTED);
   if (!is_stable(at, r)) return GARBAGE_NONE;
   if (merge_drop_obsolete(r, &rule) || merge_should_resend(r, &rule)) return GARBAGE_TOUCH;
+  const bool holds_ttl = !at->has_field && merge_rule_has_elements(rule.kind) && r->extended && r->deadline_ms;
+  if (holds_ttl) return merge_prune(r, &rule, origin_is_retired, at) ? GARBAGE_PRUNED : GARBAGE_UNUSED;
   if (merge_can_drop(r, &rule)) return GARBAGE_ALL;
   if (sweep_has_missed(at, r, &rule)) return GARBAGE_EXPIRED;
   if (merge_prune(r, &rule, origin_is_retired, at)) return GARBAGE_PRUNED;

@@ -13,6 +13,7 @@ struct stability {
   struct merge_origin current;
   struct slice key;
   uint64_t now_ms;
+  bool has_field;
 };
 
 enum merge_garbage {
@@ -22,6 +23,7 @@ enum merge_garbage {
   GARBAGE_FOLD,     /* call merge_fold with origin_may_fold, and store it */
   GARBAGE_EXPIRED,  /* delete the key as the sweep would */
   GARBAGE_UNLISTED, /* add the row of stability_find_unlisted to the progress */
+  GARBAGE_UNUSED,   /* delete it if its user's key is missing */
   GARBAGE_ALL       /* delete it */
 };
 /* Prunes the key's record, and says what else to do with it. */

@@ -146,6 +146,8 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
     rc = note_mark(s, (struct merge_origin){s->cluster, get_u64(mark->data)}, get_u64(mark->data + 8));
   buf_free(mark);
   recovery_judge(e, s);
+  const struct merge_row *dropped = merge_rows_match(&s->progress, ROW_DROPPED_TIME, (struct slice){0});
+  s->dropped_time = dropped ? dropped->number : 0;
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
   EACH_ROW(r, &s->settings, ROW_LINKED) {
@@ -174,6 +176,8 @@ struct merge_text merge_cluster_name(const struct merge_state *s, uint64_t clust
   const char *name = cluster == s->cluster ? s->name : NULL;
   EACH_ROW(r, &s->progress, ROW_NAME)
   if (r->holder == cluster) name = r->name;
+  EACH_ROW(r, &s->progress, ROW_PULLER)
+  if (r->holder == cluster) name = r->name;
   if (name)
     snprintf(t.text, sizeof t.text, "%s", name);
   else
@@ -200,7 +204,8 @@ static int load_clock(struct merge *m, const struct keyspace *k) {
 int merge_prepare(struct write_view *v) {
   struct merge *m = merge_of(write_view_engine(v));
   m->trigger->internal = m->wrote = false;
-  m->record_bytes = 0;
+  m->record_bytes = m->expiring = 0;
+  m->content = NULL;
   if (m->trigger->loaded) return DW_OK;
   const struct keyspace k = {.log = v};
   int rc = merge_state_read(m->engine, &k, &m->state);
@@ -299,6 +304,11 @@ int merge_save_mark(struct merge *m, struct write_view *v, dw_batch *out) {
   put_u64(mark, m->origin.id);
   put_u64(mark + 8, m->marked_lsn = write_view_lsn(v));
   return rc ? rc : batch_put_in(out, NS_PEER_MARKS, &MARK_KEY, 1, mark, sizeof mark);
+}
+
+int merge_forget_mark(struct merge *m, dw_batch *out) {
+  m->trigger->loaded = false;
+  return batch_delete_in(out, NS_PEER_MARKS, &MARK_KEY, 1);
 }
 
 bool merge_commit_has_own_write(const struct wal_commit *c) {

@@ -26,6 +26,15 @@ enum merge_row_kind {
   ROW_FORGOTTEN = 'f', /* `holder` has forgotten the cluster of `origin`, and names the heir `number` (forget.c) */
   ROW_HEARD = 'h', /* `holder` has sent its progress within `prefix` since the gap at the LSN `number` (recovery.c) */
   ROW_ERASED_STOCK = 'x', /* `prefix` is a bitmap of the hashes of stock keys that a restore has erased (recovery.c) */
+  ROW_DROPPED_TIME = 'z', /* `number` is the dropped_time of merge_writer */
+  ROW_UPGRADED = 'u',     /* all nodes of `holder` support extended records (support.c) */
+  ROW_PULLER = 'p',       /* `holder`, called `name`, has pulled `prefix` from some cluster */
+  /* `holder` knows the cluster of `origin` by the incarnation `origin.id`. The greatest `number` holds (incarnations.c)
+   */
+  ROW_INCARNATION = 'i',
+  ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
+  ROW_UNLINKED = 'L', /* a setting: `origin` has unlinked `prefix`; `number` is 1 once it has no records (unlink.c) */
+  ROW_LEFT = 'g',     /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */
@@ -58,6 +67,9 @@ static inline struct slice row_prefix(const struct merge_row *r) {
 static inline bool slice_begins(struct slice s, struct slice prefix) {
   return s.n >= prefix.n && slice_equal((struct slice){s.data, prefix.n}, prefix);
 }
+static inline bool prefixes_overlap(struct slice a, struct slice b) {
+  return slice_begins(a, b) || slice_begins(b, a);
+}
 static inline struct slice slice_of_bytes(dw_bytes b) {
   return (struct slice){b.data, b.size};
 }
@@ -77,6 +89,9 @@ dw_lsn merge_rows_seen(const struct merge_rows *, uint64_t holder, struct slice 
 /* Returns true if the rows' cluster had heard of the other one by this time. A ROW_NAME has that time as `origin.id`,
  * or 0 if an older release has added it. */
 bool merge_knew(const struct merge_rows *, uint64_t cluster, uint64_t time_ms);
+/* Removes the rows of one kind whose prefix begins with this one. A `holder` of 0 means any. Returns true if there were
+ * any. */
+bool merge_rows_remove(struct merge_rows *, uint8_t kind, uint64_t holder, struct slice prefix);
 /* Returns true if all keys with the prefix have records. */
 bool merge_rows_ready(const struct merge_rows *, struct slice prefix);
 /* Parses a rule's text into a ROW_RULE, and the reverse. A NULL row is the default rule. */
@@ -93,6 +108,7 @@ struct merge_key_label {
 };
 struct merge_key_label merge_key_label(dw_engine *, struct slice key);
 bool merge_name_valid(const char *);
+uint64_t merge_rows_sender(const struct merge_rows *progress); /* of a summary */
 
 /* ---- state.c --------------------------------------------------------------------------------------- */
 
@@ -103,7 +119,10 @@ struct merge_recovery {
   uint64_t passed_gap;
   bool is_needed;      /* stock must wait */
   bool is_catching_up; /* so must the other rights */
-  dw_lsn gap_lsn;      /* the origins that end after it are known to follow the loss */
+  uint64_t incarnation;
+  bool has_gap;     /* this incarnation is not the cluster's first */
+  bool is_replaced; /* the other clusters know another incarnation by this name */
+  dw_lsn gap_lsn;   /* the origins that end after it are known to follow the loss */
 };
 
 /* Zero-initialize it. */
@@ -112,7 +131,8 @@ struct merge_state {
   char name[DW_CLUSTER_NAME_BYTES];
   uint64_t cluster;
   struct merge_origin marked; /* the origin of the last local write to a linked key */
-  bool first_bytes[256];      /* those with which a linked key can begin */
+  uint64_t dropped_time;
+  bool first_bytes[256]; /* those with which a linked key can begin */
   bool any_linked;
   bool pulls; /* it has a link; the log leader's copy may be out of date */
   struct merge_recovery recovery;
@@ -132,7 +152,18 @@ static inline bool merge_is_linked(const struct merge_state *s, struct slice key
   return key.n && s->first_bytes[key.data[0]] && merge_rows_match(&s->settings, ROW_LINKED, key);
 }
 
-/* Consecutive puts, or consecutive removals, in one hash or set. Zero-initialize it. */
+/* Returns true if the row names writes that this cluster does not have. */
+static inline bool merge_lacks(const struct merge_state *s, const struct merge_row *r) {
+  return r->number > merge_rows_seen(&s->progress, s->cluster, row_prefix(r), r->origin);
+}
+
+struct merge_filter {
+  struct merge_rows rows;
+  struct merge_origin origin;
+  struct merge_record record;
+};
+
+/* Consecutive puts, or consecutive removals, in one hash, set or sorted set. Zero-initialize it. */
 struct changed_fields {
   struct collection c;
   enum collection_operation did; /* 0 if nothing has changed */
@@ -149,10 +180,12 @@ struct merge {
   dw_lsn marked_lsn;       /* of its last write since `state` was read, or 0 */
   uint64_t sale_waited_ns; /* when a sale last began or went on to wait for stock */
   bool warned_of_reservations;
-  bool wrote;          /* the current write has used its dot */
-  bool sells;          /* on a worker: the write takes `bounded` stock */
-  dw_lsn pending_lsn;  /* on a worker: stands for the commit's LSN. It is 0 in the leader */
-  size_t record_bytes; /* the size of the records that it has stored */
+  bool wrote;                    /* the current write has used its dot */
+  bool sells;                    /* on a worker: the write takes `bounded` stock */
+  dw_lsn pending_lsn;            /* on a worker: stands for the commit's LSN. It is 0 in the leader */
+  size_t record_bytes;           /* the size of the records that it has stored */
+  uint64_t expiring;             /* the elements that the sweep's write deletes */
+  struct merge_content *content; /* for the next merge_incoming, or NULL */
   struct merge_record record, incoming, joined, scratch;
   struct buf record_key, stored, encoded, fields;
   struct changed_fields unsaved; /* on a worker */
@@ -196,6 +229,7 @@ int merge_save_absence(struct merge *, dw_batch *out, const struct merge_rows *)
 int merge_note_known(struct merge *, dw_batch *out, uint64_t cluster, uint64_t time_ms);
 /* Gives all later writes at least this time, also after a restart or a failover. */
 int merge_advance_clock(struct merge *, struct write_view *, dw_batch *out, uint64_t to_ms);
+int merge_forget_mark(struct merge *, dw_batch *out); /* the caller has saved it in the progress */
 /* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
 int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
 
@@ -216,13 +250,18 @@ static inline struct merge_rule merge_outer_rule(const struct merge_state *s, st
   return prefix.n ? merge_rule_of(s, (struct slice){prefix.data, prefix.n - 1}) : (struct merge_rule){0};
 }
 static inline uint8_t merge_rule_type(struct merge_rule rule) {
-  return rule.kind == MERGE_HASH ? VALUE_HASH : rule.kind == MERGE_SET ? VALUE_SET : VALUE_BYTES;
+  return rule.kind == MERGE_HASH   ? VALUE_HASH
+         : rule.kind == MERGE_SET  ? VALUE_SET
+         : rule.kind == MERGE_ZSET ? VALUE_ZSET
+                                   : VALUE_BYTES;
 }
-/* Returns false for a record from before a change of the rule. It says nothing about the key's present value. */
+/* Returns false for a record that says nothing about the key's present value: one from before a change of the rule, or
+ * the one with a collection's expiry time. */
 static inline bool merge_rule_fits(struct merge_rule rule, const struct merge_key *k) {
   return k->has_field == (merge_rule_type(rule) != VALUE_BYTES);
 }
 struct merge_writer merge_writer_of(struct merge *, struct write_view *);
+int merge_record_key(const struct merge_key *, struct buf *out); /* replaces the buffer's content */
 /* Loads the key's record into `record`, which is empty if there is none. */
 int merge_key_load(struct merge *, struct write_view *, const struct merge_key *);
 /* Logs a record for the key that was loaded last. An empty record is deleted. */
@@ -234,16 +273,16 @@ int merge_note_dropped(struct merge *, const struct merge_record *, bool *change
 /* A change of the rule can make another of the loaded record's versions win. This function then shows that version and
  * logs the losers. Call it before the record loses a version. */
 int merge_key_apply_rule(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
-/* Makes the user's key or field show the value. */
+/* Makes the user's key or field show the value. It deletes the key instead of showing a collection. */
 int merge_key_show(struct write_view *, dw_batch *out, const struct merge_key *, struct merge_rule,
                    const struct merge_visible *);
-/* The same for one of many fields, which are then logged together. The key must stay valid until they are saved. */
-int merge_change_field(struct changed_fields *, const struct keyspace *, const struct merge_key *, struct merge_rule,
-                       const struct merge_visible *);
-int merge_save_fields(struct changed_fields *); /* also closes the collection */
-/* Applies a local write to the loaded record, and logs the record. */
+/* Applies a local write to the loaded record, and logs the record. It extends the record if the write needs that, or if
+ * that merges the write better and all clusters support it. Otherwise MERGE_MARK_EXPIRED becomes MERGE_EXPIRE, and a
+ * string's MERGE_SET_DEADLINE becomes MERGE_PUT. */
 int merge_key_update(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *,
                      const struct merge_update *);
+/* ---- existing_keys.c ------------------------------------------------------------------------------- */
+
 /* Gives a record to a string that existed before it was linked. Returns DW_WRONG_TYPE, DW_INVALID or
  * DW_UNSUPPORTED if its rule cannot merge it. */
 int merge_key_adopt(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
@@ -253,6 +292,62 @@ int merge_key_adopt_part(struct merge *, struct write_view *, dw_batch *out, con
 /* Returns DW_UNSUPPORTED, with a message, if the rule cannot merge a value of that type, or its expiry time. */
 int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *,
                       dw_engine *for_label /* see merge_key_label */);
+
+/* ---- elements.c: the user's hash, set or sorted set ------------------------------------------------ */
+
+/* Links change a collection until it is deleted, because a concurrent write may extend its TTL. */
+static inline struct keyspace merge_keyspace(struct write_view *v, dw_batch *out) {
+  return (struct keyspace){.log = v, .out = out, .shows_expired = true};
+}
+/* Like merge_key_show, for one of many fields, which are then logged together. The key must stay valid until they are
+ * saved. */
+int merge_change_field(struct changed_fields *, const struct keyspace *, const struct merge_key *, struct merge_rule,
+                       const struct merge_visible *);
+int merge_change_deadline(struct changed_fields *, const struct keyspace *, const struct merge_key *, struct merge_rule,
+                          uint64_t deadline_ms);
+int merge_save_fields(struct changed_fields *); /* also closes the collection */
+/* Reads the record with the expiry time of the key's collection, without its entries and sums. It is zero if the
+ * collection has never had one. */
+int merge_read_ttl(const struct keyspace *, const struct merge_key *, struct merge_record *);
+
+/* ---- home_collections.c ---------------------------------------------------------------------------- */
+
+/* Gives the loaded record a version for a collection's stored metadata. */
+int merge_home_update(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *,
+                      const struct value_head *, struct slice metadata);
+/* Makes the user's key show the collection that wins in `joined`, with `content`. */
+int merge_home_show(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, struct merge_rule);
+struct merge_text merge_home_describe(const struct merge_entry *); /* such as "a list with 3 elements" */
+
+/* ---- support.c: whether the linked clusters can decode extended records ---------------------------- */
+
+bool merge_is_upgraded(const struct merge_state *, uint64_t cluster);
+uint64_t merge_count_older(const struct merge_state *);
+/* For writes that also work without such a record. Returns false until some other cluster is known to share the key. */
+bool merge_may_extend(const struct merge *, struct slice key);
+/* Returns DW_UNSUPPORTED if a cluster that shares keys of the prefix has an older release. `what` is the subject of the
+ * message. With `is_key`, longer prefixes do not count. */
+int merge_check_support(const struct merge_state *, struct slice prefix, bool is_key, const char *what);
+/* The first runs in the background. It returns true if this cluster should announce its support, and lists the pullers
+ * that an earlier release has seen. The second announces it, and the caller saves the progress. */
+bool merge_find_support(dw_engine *, const struct merge_state *, struct merge_rows *pullers);
+int merge_announce_support(struct merge *, const struct merge_rows *pullers);
+
+/* ---- incarnations.c -------------------------------------------------------------------------------- */
+
+/* Returns the incarnation by which the holder knows the cluster, as far as the key is concerned, or 0. */
+uint64_t merge_known_incarnation(const struct merge_state *, uint64_t holder, uint64_t cluster, struct slice key);
+/* These set *changed if the caller must save the progress. */
+int merge_learn_incarnation(struct merge *, const struct merge_row *, bool *changed);
+int merge_declare_incarnation(struct merge *, struct write_view *, uint64_t cluster, uint64_t incarnation,
+                              bool *changed);
+bool merge_has_restored_rights(const struct merge_state *);
+
+/* ---- unlink.c -------------------------------------------------------------------------------------- */
+
+int merge_check_not_unlinked(const struct merge_state *, struct slice prefix); /* returns DW_INVALID */
+bool merge_has_left(const struct merge_state *, uint64_t cluster, struct slice prefix);
+int merge_learn_left(struct merge_state *, const struct merge_row *, bool *changed);
 
 /* ---- rule_check.c ---------------------------------------------------------------------------------- */
 
@@ -281,8 +376,10 @@ int merge_refuse_forgotten(const char *name, const char *forgotten); /* returns 
 
 /* ---- conflicts.c ----------------------------------------------------------------------------------- */
 
+/* These two concern the key that was loaded last. */
 int merge_log_conflict(struct merge *, struct write_view *, dw_batch *out, const struct merge_entry *loser,
                        const struct merge_entry *winner);
+int merge_log_lost_steps(struct merge *, struct write_view *, dw_batch *out, int64_t amount);
 int merge_delete_conflict(struct write_view *, dw_batch *out, uint64_t id); /* for erasure; leaves a gap in the ids */
 int merge_each_stored_conflict(dw_engine *, dw_conflict_fn, void *arg);     /* includes the erased ones */
 struct conflict_totals {

@@ -7,6 +7,7 @@
 #include "engine/core/access.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
+#include "engine/merge/local_write.h"
 #include "engine/merge/recovery.h"
 #include "wal/base/hash.h"
 
@@ -115,6 +116,10 @@ void merge_tasks_note_record(struct merge *m, const struct merge_record *r) {
     enqueue(m, 0);
 }
 
+void merge_tasks_note_expiry(struct merge *m) {
+  enqueue(m, 0);
+}
+
 void merge_tasks_note_shortage(struct merge *m, int64_t needed) {
   enqueue(m, needed);
 }
@@ -180,6 +185,7 @@ static int handle_item(struct merge *m, struct write_view *v, dw_batch *out, str
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
   int rc = merge_key_load(m, v, &k);
   if (rc) return rc;
+  if (merge_rule_has_elements(rule.kind)) return local_shrink_expired(m, v, out, &k);
   if (rule.kind != MERGE_BOUNDED)
     return resolver_is_needed(&m->state, rule, &m->record) && !recovery_awaited(m, k.key) ? take_conflict(m) : DW_OK;
   rc = shares_work(m, v, out, &k, needed);

@@ -1,4 +1,5 @@
-/* The background work of the `bounded` and `script` rules, which the primary does. Private to engine/merge/.
+/* The background work of the `bounded` and `script` rules, which the primary does. It also shrinks expired collections.
+ * Private to engine/merge/.
  *
  *   a record changes, or a sale fails --> queue of keys --> one conditional write --> moves and requests (shares.c)
  *   a scan of these rules' records ----/                                         \--> conflicts for the resolver
@@ -18,6 +19,7 @@ void merge_tasks_destroy(struct merge *);
 void merge_tasks_note_record(struct merge *, const struct merge_record *);
 /* Queues a request to raise this cluster's share of the key that was loaded last by this amount. */
 void merge_tasks_note_shortage(struct merge *, int64_t needed);
+void merge_tasks_note_expiry(struct merge *); /* queues the key that was loaded last for local_shrink_expired */
 /* Queues the key that was loaded last with LOOK_AGAIN, in a moment. */
 #define LOOK_AGAIN (-1)
 void merge_tasks_look_again(struct merge *);

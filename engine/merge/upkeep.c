@@ -1,9 +1,10 @@
-/* Background work on the primary (merge.h): it gives records to the keys of a newly linked prefix, and collects
- * garbage. A step scans a part of the store, and one conditional write then decides again about each key that the scan
- * chose. */
+/* Background work on the primary (merge.h): it gives records to the keys of a newly linked prefix, deletes
+ * those of an unlinked one, and collects garbage. A step scans a part of the store, and one conditional write then
+ * decides again about each key that the scan chose. */
 #include <stdlib.h>
 
 #include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
@@ -31,7 +32,7 @@ struct merge_upkeep {
   struct merge_record record;
 
   bool adopting, at_end;
-  struct merge_row linked; /* the prefix whose keys are being adopted */
+  struct merge_row linked; /* the ROW_LINKED whose keys are being adopted, or the ROW_UNLINKED whose records go */
   unsigned database;
   struct buf from, next;   /* where this step's scan began and ended; empty at the start of a range */
   struct buf chosen;       /* keys, each with a varint length */
@@ -41,6 +42,8 @@ struct merge_upkeep {
 
   struct merge_rows absence; /* stability.h */
   bool aged;                 /* the write must store it */
+  struct merge_rows pullers; /* as for merge_announce_support */
+  bool announces;
 };
 
 int merge_upkeep_create(struct merge *m) {
@@ -57,6 +60,7 @@ void merge_upkeep_destroy(struct merge *m) {
   buf_free(&u->next);
   buf_free(&u->chosen);
   merge_rows_free(&u->absence);
+  merge_rows_free(&u->pullers);
   free(u);
 }
 
@@ -88,22 +92,45 @@ bool merge_upkeep_holds_expiry(dw_engine *e, const struct sweep_record *r, uint6
 
 /* ---- the write ------------------------------------------------------------------------------------- */
 
+static int drop_if_unused(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
+                          bool *changed) {
+  const struct keyspace space = merge_keyspace(v, NULL);
+  const int rc = keyspace_get(&space, database_ns(k->database), k->key, &(struct value_head){0}, &m->fields);
+  return rc == DW_NOT_FOUND ? merge_key_drop(m, out, changed) : rc;
+}
+
+/* A fold adds the steps of a score in another order, which can change its rounding. A counter is extended first, and
+ * folded only when that is stable, so that each concurrent SET says whether it has seen the steps. */
+static int fold(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k, struct stability *at) {
+  const struct merge_rule rule = merge_rule_of(&m->state, k->key);
+  const struct merge_writer writer = merge_writer_of(m, v);
+  const bool extends = rule.kind == MERGE_COUNTER && !m->record.extended && merge_may_extend(m, k->key);
+  char folded[MERGE_NUMBER_BYTES];
+  struct merge_visible shown;
+  m->record.extended |= extends;
+  int rc =
+      extends ? merge_touch(&m->record, &writer) : merge_fold(&m->record, &rule, &writer, origin_may_fold, at, folded);
+  merge_visible(&m->record, &rule, &shown);
+  if (rc == DW_OK && rule.kind == MERGE_ZSET) rc = merge_key_show(v, out, k, rule, &shown);
+  return rc ? rc : merge_key_store(m, out, &m->record);
+}
+
 /* Sets *changed if it has changed the progress. */
 static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, bool *changed) {
   struct merge_key k;
-  if (!merge_key_parse(record_key, &k)) return DW_OK;
-  struct stability at = {&m->state, &m->upkeep->absence, m->origin, k.key,
-                         least(m->upkeep->now_ms, write_view_now_ms(v))};
+  if (!merge_key_parse(record_key, &k) || !merge_is_linked(&m->state, k.key)) return DW_OK;
+  struct stability at = {
+      &m->state, &m->upkeep->absence, m->origin, k.key, least(m->upkeep->now_ms, write_view_now_ms(v)), k.has_field};
   struct merge_row unlisted;
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
-  char folded[MERGE_NUMBER_BYTES];
   int rc = merge_key_load(m, v, &k);
   if (rc == DW_OK) rc = merge_key_apply_rule(m, v, out, &k);
   const enum merge_garbage garbage = rc || !m->stored.len ? GARBAGE_NONE : stability_judge(&at, &m->record);
   if (garbage == GARBAGE_NONE) return rc;
   if (garbage == GARBAGE_ALL) return merge_key_drop(m, out, changed);
+  if (garbage == GARBAGE_UNUSED) return drop_if_unused(m, v, out, &k, changed);
   if (garbage == GARBAGE_EXPIRED) {
-    rc = merge_key_update(m, v, out, &k, &(struct merge_update){.kind = MERGE_EXPIRE});
+    rc = merge_key_update(m, v, out, &k, &(struct merge_update){.kind = MERGE_MARK_EXPIRED});
     return rc ? rc : merge_key_show(v, out, &k, rule, &(struct merge_visible){0});
   }
   if (garbage == GARBAGE_UNLISTED && stability_find_unlisted(&at, &m->record, &unlisted)) {
@@ -113,16 +140,25 @@ static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct 
   /* A cluster that only pulls would keep a fold that a failover has lost, and add the next one to it. */
   if (garbage == GARBAGE_FOLD && (rc = write_view_require_failover_safety(v)))
     return rc == DW_NOT_ENOUGH_FOLLOWERS ? DW_OK : rc;
-  if (garbage == GARBAGE_FOLD || garbage == GARBAGE_TOUCH) {
+  if (garbage == GARBAGE_FOLD) return fold(m, v, out, &k, &at);
+  if (garbage == GARBAGE_TOUCH) {
     const struct merge_writer writer = merge_writer_of(m, v);
-    rc = garbage == GARBAGE_FOLD ? merge_fold(&m->record, &rule, &writer, origin_may_fold, &at, folded)
-                                 : merge_touch(&m->record, &writer);
+    rc = merge_touch(&m->record, &writer);
   }
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 
+static bool is_unlinking(const struct merge_upkeep *u) {
+  return u->adopting && u->linked.kind == ROW_UNLINKED;
+}
+
 static int adopt(struct merge *m, struct write_view *v, dw_batch *out, struct slice key) {
   struct merge_upkeep *u = m->upkeep;
+  struct merge_key k = {.key = key};
+  if (is_unlinking(u) && !merge_key_parse(key, &k)) return DW_OK;
+  if (!merge_is_linked(&m->state, k.key))
+    return is_unlinking(u) ? batch_delete_in(out, NS_MERGE_STATE, key.data, key.n) : DW_OK;
+  if (is_unlinking(u)) return DW_OK;
   u->unfinished = key;
   u->next_slots = u->from_slots && slice_equal(key, buf_slice(&u->from)) ? u->from_slots : UINT64_MAX;
   return merge_key_adopt_part(m, v, out, &(struct merge_key){.database = u->database, .key = key}, &u->next_slots);
@@ -135,6 +171,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   bool dropped = false;
   int rc = merge_begin(v, &m);
   if (rc == DW_OK && write_view_epoch(v) != u->epoch) rc = dw_fail(DW_STALE, "this node's role has changed");
+  if (rc == DW_OK && u->announces) rc = merge_announce_support(m, &u->pullers);
   u->next_slots = 0;
   for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && !u->next_slots && take_bytes(&rest, &key);)
     rc = u->adopting ? adopt(m, v, out, key) : collect(m, v, out, key, &dropped);
@@ -146,10 +183,10 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
     stability_forget_dropped(&m->state, &u->absence);
     rc = merge_save_absence(m, out, &u->absence);
   }
-  if (rc == DW_OK && (dropped || u->aged)) rc = merge_save_progress(m, out);
+  if (rc == DW_OK && (dropped || u->aged || u->announces)) rc = merge_save_progress(m, out);
   if (rc == DW_OK) rc = merge_save_mark(m, v, out);
   if (rc || !u->adopting || !u->at_end || u->next_slots) return rc;
-  EACH_ROW(r, &m->state.settings, ROW_LINKED)
+  EACH_ROW(r, &m->state.settings, u->linked.kind)
   if (slice_equal(row_prefix(r), row_prefix(&u->linked))) r->number = 1;
   return merge_save_settings(m, v, out);
 }
@@ -193,17 +230,30 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 
 /* ---- the scan -------------------------------------------------------------------------------------- */
 
-static bool is_chosen(struct merge_upkeep *u, struct slice key, struct slice value) {
+static int ignore_value(void *arg, const char *value, size_t n) {
+  (void)arg, (void)value, (void)n;
+  return DW_OK;
+}
+
+static bool is_chosen(struct merge_upkeep *u, dw_snapshot *snapshot, struct slice key, struct slice value) {
   struct merge_key k;
-  return u->adopting ||
-         (merge_key_parse(key, &k) && merge_record_decode(&u->record, value.data, value.n) == DW_OK &&
-          stability_judge(&(struct stability){&u->state, &u->absence, u->origin, k.key, u->now_ms}, &u->record));
+  if (u->adopting) return true;
+  if (!merge_key_parse(key, &k) || merge_record_decode(&u->record, value.data, value.n)) return false;
+  const enum merge_garbage garbage = stability_judge(
+      &(struct stability){&u->state, &u->absence, u->origin, k.key, u->now_ms, k.has_field}, &u->record);
+  if (garbage != GARBAGE_UNUSED) return garbage != GARBAGE_NONE;
+  return engine_snapshot_look(snapshot, database_ns(k.database), k.key.data, k.key.n, &(struct value_head){0},
+                              ignore_value, NULL) == DW_NOT_FOUND;
 }
 
 static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
-  const struct slice prefix = u->adopting ? row_prefix(&u->linked) : (struct slice){0};
+  uint8_t start[1 + DW_MAX_PREFIX_BYTES] = {(uint8_t)u->database};
+  memcpy(start + 1, u->linked.prefix, u->linked.prefix_n);
+  const struct slice prefix = is_unlinking(u) ? (struct slice){start, 1u + u->linked.prefix_n}
+                              : u->adopting   ? row_prefix(&u->linked)
+                                              : (struct slice){0};
   const struct slice from = u->from.len ? buf_slice(&u->from) : prefix;
-  const uint8_t ns = u->adopting ? database_ns(u->database) : NS_MERGE_STATE;
+  const uint8_t ns = u->adopting && !is_unlinking(u) ? database_ns(u->database) : NS_MERGE_STATE;
   uint8_t length[VARINT64_BYTES];
   size_t scanned = 0, chosen = 0, bytes = 0;
   struct slice key, value;
@@ -219,7 +269,7 @@ static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
       rc = buf_append(&u->next, key.data, key.n);
       break;
     }
-    if (!is_chosen(u, key, value)) continue;
+    if (!is_chosen(u, snapshot, key, value)) continue;
     chosen++;
     bytes += engine_iter_type(it) ? CHOSEN_BYTES / 16 : key.n + value.n; /* a collection's elements are elsewhere */
     rc = buf_append(&u->chosen, length, varint64_put(length, key.n));
@@ -241,18 +291,28 @@ static uint64_t progress_hash(const struct merge_upkeep *u) {
   return hash;
 }
 
+/* The prefix that is being adopted may have been unlinked since. */
+static void choose_prefix(struct merge_upkeep *u) {
+  const struct merge_row *next = NULL;
+  for (size_t i = 0; i < u->state.settings.count; i++) {
+    const struct merge_row *r = &u->state.settings.at[i];
+    if ((r->kind != ROW_LINKED && r->kind != ROW_UNLINKED) || r->number) continue;
+    if (u->adopting && r->kind == u->linked.kind && slice_equal(row_prefix(r), row_prefix(&u->linked))) return;
+    if (!next) next = r;
+  }
+  if (!next && !u->adopting) return;
+  u->adopting = next != NULL;
+  if (next) u->linked = *next;
+  u->database = 0;
+  u->from.len = u->from_slots = 0;
+}
+
 /* Chooses the work. Returns false if there is none. */
 static bool begin_step(struct merge_upkeep *u, uint64_t now) {
-  EACH_ROW(r, &u->state.settings, ROW_LINKED) {
-    if (u->adopting || r->number) continue;
-    u->adopting = true;
-    u->linked = *r;
-    u->database = 0;
-    u->from.len = 0;
-  }
+  choose_prefix(u);
   if (u->adopting || u->from.len) return true;
   const uint64_t progress = progress_hash(u);
-  if (!u->state.any_linked || (progress == u->collected && !u->aged)) return false;
+  if (!u->state.any_linked || (progress == u->collected && !u->aged && !u->announces)) return false;
   u->collected = progress;
   u->pass_began_ns = now;
   return true;
@@ -268,6 +328,7 @@ static bool step(dw_engine *e, uint64_t now) {
   const uint64_t wall_ms = engine_env(e)->ops->wall_ns(engine_env(e)) / MS;
   u->now_ms = expiry_ms(e, wall_ms);
   if (rc == DW_OK && u->state.any_linked) rc = stability_age(&u->state, &u->absence, wall_ms, &u->aged);
+  u->announces = rc == DW_OK && merge_find_support(e, &u->state, &u->pullers);
   u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
   const bool idle = rc == DW_OK && !begin_step(u, now);
   if (rc == DW_OK && !idle) rc = dw_snapshot_create(e, NULL, &snapshot);
@@ -282,7 +343,8 @@ static bool step(dw_engine *e, uint64_t now) {
     return false;
   }
   struct merge_row row;
-  if (rc == DW_OK && (u->chosen.len || u->adopting || u->aged || stability_next_retired(&u->state, u->origin, &row))) {
+  if (rc == DW_OK &&
+      (u->chosen.len || u->adopting || u->aged || u->announces || stability_next_retired(&u->state, u->origin, &row))) {
     atomic_store(&u->writing, true);
     rc = conditional_write_first(e, &(struct conditional_write){decide, u}, answered, e);
     if (rc == DW_OK) return true;

@@ -1,4 +1,6 @@
-/* The public functions of dabbawal_links.h. */
+/* The public functions of dabbawal_links.h, and dw_merge_unlink. */
+#include <stdlib.h>
+
 #include "replication/links/link_records.h"
 #include "replication/links/link_service.h"
 #include "replication/links/link_settings.h"
@@ -42,6 +44,24 @@ int dw_link_resume(dw_engine *e, const dw_write_options *wo, const char *name) {
 
 int dw_link_remove(dw_engine *e, const dw_write_options *wo, const char *name) {
   return change("dw_link_remove", e, wo, LINK_REMOVE, name, NULL);
+}
+
+int dw_merge_unlink(dw_engine *e, const void *prefix, size_t prefix_len, unsigned flags) {
+  CANCEL_GUARD;
+  struct link_unlinking x = {.unlinking = {{prefix, prefix_len}, flags}};
+  int rc = merge_check_unlinking("dw_merge_unlink", e, &x.unlinking);
+  if (rc || (rc = engine_ours(e))) return rc;
+  dw_link *links = malloc(DW_MAX_LINKS * sizeof *links);
+  if (!links) return dw_fail_nomem(DW_MAX_LINKS * sizeof *links);
+  const unsigned call = engine_call_begin(e);
+  x.links = links;
+  rc = link_settings_changed_at(e, &x.changed_at);
+  if (rc == DW_OK) rc = link_settings_list(e, NULL, links, DW_MAX_LINKS, &x.count);
+  if (x.count > DW_MAX_LINKS) x.count = DW_MAX_LINKS;
+  if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){link_decide_unlink, &x}, NULL);
+  engine_call_end(e, call);
+  free(links);
+  return rc;
 }
 
 int dw_link_list(dw_engine *e, const dw_read_options *ro, dw_link *out, size_t cap, size_t *count) {

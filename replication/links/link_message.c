@@ -18,10 +18,10 @@ struct field {
 
 static const struct field layouts[LINK_COMPRESSED + 1][20] = {
     [LINK_HELLO] = {NUMBER(version), NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(prefixes),
-                    BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency)},
+                    BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency), BYTES(wanted), BYTES(direct)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
     [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION,
-                      BYTES(history), TIME, BYTES(disagreement)},
+                      BYTES(history), TIME, BYTES(disagreement), NUMBER(incarnation)},
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},
     [LINK_RECORDS] = {NUMBER(flags), BYTES(to), BYTES(entries)},
     [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries), TIME},
@@ -33,11 +33,14 @@ static const struct field layouts[LINK_COMPRESSED + 1][20] = {
 static bool is_optional(const struct field *f) {
   return f->offset == offsetof(struct link_message, history) || f->offset == offsetof(struct link_message, time) ||
          f->offset == offsetof(struct link_message, time.own_ms) ||
-         f->offset == offsetof(struct link_message, disagreement);
+         f->offset == offsetof(struct link_message, disagreement) ||
+         f->offset == offsetof(struct link_message, wanted) || f->offset == offsetof(struct link_message, incarnation);
 }
 
 static bool ends_before(const struct link_message *m, const struct field *f) {
-  if (m->disagreement.size) return false;
+  if (f->offset == offsetof(struct link_message, wanted)) return !m->wanted.size && !m->direct.size;
+  if (f->offset == offsetof(struct link_message, incarnation)) return !m->incarnation;
+  if (m->disagreement.size || m->incarnation) return false;
   if (f->offset == offsetof(struct link_message, disagreement)) return true;
   if (f->offset == offsetof(struct link_message, time.own_ms)) return !m->time.own_ms;
   return is_optional(f) && !m->time.ms && (f->kind == FIELD_NUMBER || !m->history.size);
@@ -128,6 +131,15 @@ int link_entry_append(struct buf *entries, const struct link_entry *entry) {
   put_sized(entries, entry->key);
   put_sized(entries, entry->record);
   return DW_OK;
+}
+
+int link_piece_append(void *entries, dw_bytes piece) {
+  return link_entry_append(entries, &(struct link_entry){{&(uint8_t){LINK_PIECE_KEY}, 1}, piece});
+}
+
+bool link_entries_begin_with(dw_bytes entries, uint8_t key) {
+  struct link_entry first;
+  return link_entry_next(&entries, &first) && link_entry_is(&first, key);
 }
 
 static bool take_sized(dw_bytes *rest, dw_bytes *bytes) {

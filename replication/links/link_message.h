@@ -18,15 +18,16 @@
 
 enum link_message_type {
   /* From the puller */
-  LINK_HELLO = 1, /* version flags cluster name origin prefixes rules progress position bytes_per_s residency */
+  LINK_HELLO = 1, /* version flags cluster name origin prefixes rules progress position bytes_per_s residency
+                   * [wanted direct] */
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
-  LINK_WELCOME, /* flags cluster name origin progress position [history [time [disagreement]]]; see LINK_ACCEPTS_PART */
-  LINK_REFUSAL, /* flags text: ends the connection */
-  LINK_RECORDS, /* flags to entries: all records from the end of the last answer up to `to` */
-  LINK_CHANGES, /* position end_lsn clock_ms progress entries [time]: whole commits, or none */
-  LINK_ALIVE,   /* the source has nothing else to send yet */
+  LINK_WELCOME,   /* flags cluster name origin progress position [history [time [disagreement [incarnation]]]] */
+  LINK_REFUSAL,   /* flags text: ends the connection */
+  LINK_RECORDS,   /* flags to entries: all records from the end of the last answer up to `to` */
+  LINK_CHANGES,   /* position end_lsn clock_ms progress entries [time]: whole commits, or none */
+  LINK_ALIVE,     /* the source has nothing else to send yet */
   LINK_COMPRESSED /* frame: holds another message (link_compression.h) */
 };
 
@@ -41,7 +42,9 @@ enum link_flags {
   LINK_DECOMPRESSES = 128,   /* HELLO: the puller accepts LINK_COMPRESSED */
   /* HELLO: if the rules differ, WELCOME may say so in `disagreement`. The source then sends only the other keys, and
    * the puller keeps its position. */
-  LINK_ACCEPTS_PART = 256
+  LINK_ACCEPTS_PART = 256,
+  LINK_RESTORED_RIGHTS = 512, /* WELCOME: see struct merge_source */
+  LINK_TAKES_PIECES = 1024    /* HELLO: the puller accepts LINK_PIECE_KEY */
 };
 
 /* A decoded message points into its bytes. Fields that its type does not have are zero. */
@@ -56,6 +59,9 @@ struct link_message {
   dw_bytes residency;     /* the puller's residency rules (engine/residency/residency_rules.h) */
   dw_bytes progress;      /* the writes that the sender has; in CHANGES it is empty unless it has changed */
   dw_bytes history;       /* of the source's links from the puller (engine/erasure/links.h) */
+  dw_bytes wanted;        /* the key of a record that the stream should begin with, with a copy of its collection */
+  dw_bytes direct;        /* link_mesh.h */
+  uint64_t incarnation;   /* of the source's cluster, or 0 */
   dw_position position;   /* in the source's log */
   uint64_t bytes_per_s;
   dw_lsn end_lsn;          /* the source's last commit */
@@ -74,6 +80,11 @@ int link_message_decode(const void *, size_t n, struct link_message *);
 #define LINK_ERASURE_KEY 0xffu
 /* The one-byte key of the entry that follows the records of each commit. Its content means nothing. */
 #define LINK_COMMIT_END_KEY 0xfeu
+/* The one-byte key of an entry with elements for the next record (merge_piece_fn). */
+#define LINK_PIECE_KEY 0xfdu
+/* The one-byte key of an entry that begins a message, and lists the writes that the puller needs first (link_mesh.h).
+ */
+#define LINK_NEEDS_KEY 0xfcu
 
 /* A merge record and its key. */
 struct link_entry {
@@ -83,6 +94,8 @@ static inline bool link_entry_is(const struct link_entry *entry, uint8_t key) {
   return entry->key.size == 1 && *(const uint8_t *)entry->key.data == key;
 }
 int link_entry_append(struct buf *entries, const struct link_entry *); /* Errors: DW_NO_MEMORY */
+int link_piece_append(void *entries, dw_bytes piece);                  /* likewise */
+bool link_entries_begin_with(dw_bytes entries, uint8_t key);
 /* Takes the first entry from *entries. Returns false at the end, and also if the rest is not an entry. */
 bool link_entry_next(dw_bytes *entries, struct link_entry *);
 

@@ -19,6 +19,10 @@
  * clusters would otherwise never stop writing. */
 #define QUIET_COMMITS 16u
 #define BEHIND_MS 100u
+#define NEEDS_WAIT_NS (500 * NS_PER_MS) /* for a direct link */
+#define NEEDS_POLL_NS (2 * NS_PER_MS)
+#define RELAY_NS (30000 * NS_PER_MS)
+#define CHANGES_BEFORE_MESH 1000u /* a connection that has had fewer is not worth replacing */
 #define YIELD_PERIOD_NS (500 * NS_PER_MS)
 
 struct link_puller {
@@ -43,6 +47,13 @@ struct link_puller {
   bool must_write;    /* even without changes */
   dw_lsn written_lsn; /* the position of the newest write */
   uint64_t written_ns, checked_ns;
+
+  struct merge_origin_bytes source_origin;
+  struct link_memory own_memory; /* stands in for a missing one */
+  struct buf direct;             /* as in HELLO */
+  uint64_t changes_at_start, started_ns;
+  struct buf waiting; /* a message whose needs have not arrived, or empty */
+  uint64_t waiting_since_ns;
 
   bool has_clock;
   int64_t clock_offset_ms; /* from the source's clock to the earliest arrival of a message here */
@@ -117,6 +128,9 @@ int link_puller_create(const struct link_puller_options *opt, struct link_puller
   struct link_puller *p = calloc(1, sizeof *p);
   if (!p) return dw_fail_nomem(sizeof *p);
   p->opt = *opt;
+  if (!opt->memory) p->opt.memory = &p->own_memory;
+  p->changes_at_start = opt->report->changes;
+  p->started_ns = env_mono_ns(engine_env(opt->engine));
   const int rc = prepare(p, opt->name);
   if (rc)
     link_puller_destroy(p);
@@ -138,11 +152,19 @@ void link_puller_destroy(struct link_puller *p) {
   link_writer_destroy(p->writer);
   link_compression_free(&p->compression);
   buf_free(&p->residency);
+  buf_free(&p->own_memory.wanted);
+  buf_free(&p->direct);
+  buf_free(&p->waiting);
   merge_summary_free(&p->summary);
   free(p);
 }
 
 /* ---- requests -------------------------------------------------------------------------------------- */
+
+static int find_direct(struct link_puller *p, uint64_t now_ns, struct buf *direct) {
+  if (!p->opt.mesh || now_ns < p->opt.memory->relay_until_ns) return DW_OK;
+  return link_mesh_direct(p->opt.mesh, p->opt.report, p->epoch, &p->prefixes, now_ns, direct);
+}
 
 static struct link_message hello(struct link_puller *p) {
   struct engine_identity self;
@@ -150,7 +172,7 @@ static struct link_message hello(struct link_puller *p) {
   return (struct link_message){.type = LINK_HELLO,
                                .version = LINK_PROTOCOL,
                                .flags = LINK_CHECKS_ERASURES | LINK_DECOMPRESSES | LINK_ACCEPTS_PART |
-                                        (p->place.has_position ? LINK_HAS_POSITION : 0),
+                                        LINK_TAKES_PIECES | (p->place.has_position ? LINK_HAS_POSITION : 0),
                                .cluster = self.cluster_id,
                                .name = {p->summary.name, strlen(p->summary.name)},
                                .origin = link_bytes_of(&p->summary.origin),
@@ -159,6 +181,8 @@ static struct link_message hello(struct link_puller *p) {
                                .residency = link_bytes_of(&p->residency),
                                .progress = link_bytes_of(&p->summary.progress),
                                .position = p->place.position,
+                               .wanted = link_bytes_of(&p->opt.memory->wanted),
+                               .direct = link_bytes_of(&p->direct),
                                .bytes_per_s = p->link.bytes_per_s};
 }
 
@@ -169,6 +193,7 @@ int link_puller_request(struct link_puller *p, struct buf *out) {
   if (p->stage == GREETING) {
     p->residency_changes = engine_residency(p->opt.engine)->changes;
     rc = residency_copy(p->opt.engine, true, &p->residency);
+    if (rc == DW_OK) rc = find_direct(p, p->started_ns, &p->direct);
     m = hello(p);
     p->stage = AWAITING_WELCOME;
   } else if (p->stage == STARTING_STREAM) {
@@ -223,12 +248,17 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                            "the remote node belongs to another cluster (%s) than the one that this link has pulled "
                            "from; if that is intended, remove the link and add it again",
                            source));
+  const struct merge_source from = {.origin = origin,
+                                    .incarnation = m->incarnation,
+                                    .has_restored_rights = m->flags & LINK_RESTORED_RIGHTS,
+                                    .succeeds =
+                                        get_u64(p->place.origin.cluster) && p->place.incarnation != m->incarnation};
   const struct link_writer_options o = {.engine = p->opt.engine,
                                         .name = p->link.name,
                                         .prefixes = p->prefix_bytes,
                                         .snapshot_progress = m->progress,
                                         .place = p->place,
-                                        .origin = origin,
+                                        .source = from,
                                         .history = m->history,
                                         .source_lsn = m->position.lsn,
                                         .source_lost_commits = m->flags & LINK_LOST_COMMITS,
@@ -240,6 +270,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   const int rc = link_writer_create(&o, &p->writer);
   if (rc) return rc;
   p->source_cluster = get_u64(origin.cluster);
+  p->source_origin = origin;
   note_time(p, m->time, 0);
   p->must_write = p->place.has_position && memcmp(&origin, &p->place.origin, sizeof origin) != 0;
   memcpy(r->source, source, sizeof source);
@@ -263,7 +294,9 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
 /* The snapshot's last write has its progress. Otherwise another link could bring back what the source has deleted. */
 static int take_records(struct link_puller *p, const struct link_message *m) {
   int rc = link_snapshot_take(&p->snapshot, m, &link_writer_batch(p->writer)->entries, &p->opt.report->changes);
+  link_writer_batch(p->writer)->awaits_record = p->snapshot.has_pieces;
   if (rc || !link_snapshot_is_complete(&p->snapshot)) return rc;
+  p->opt.memory->wanted.len = 0;
   rc = link_bytes_keep(&link_writer_batch(p->writer)->progress, link_bytes_of(&p->snapshot_progress));
   link_writer_batch(p->writer)->ends_snapshot = true;
   begin_stream(p, &p->snapshot_position);
@@ -281,7 +314,11 @@ static int take_changes(struct link_puller *p, const struct link_message *m, uin
   if (rc == DW_OK && m->progress.size) rc = link_bytes_keep(&batch->progress, m->progress);
   if (rc) return rc;
   for (dw_bytes rest = m->entries; link_entry_next(&rest, &entry);)
-    r->changes += !link_entry_is(&entry, LINK_COMMIT_END_KEY);
+    r->changes += !link_entry_is(&entry, LINK_COMMIT_END_KEY) && !link_entry_is(&entry, LINK_PIECE_KEY);
+  /* The copy gets a write of its own. Otherwise it would be lost if a later commit needed another copy. */
+  batch->awaits_record = p->opt.memory->wanted.len && link_entries_begin_with(m->entries, LINK_PIECE_KEY);
+  batch->is_closed = p->opt.memory->wanted.len && !batch->awaits_record && batch->entries.len;
+  if (!batch->awaits_record) p->opt.memory->wanted.len = 0;
   /* An idle source sends only heartbeats, but it had nothing new until just before this message. */
   if (r->state == DW_LINK_STREAMING && r->merged_lsn >= r->end_lsn) r->current_ns = sent_ns;
   batch->position = m->position;
@@ -290,8 +327,28 @@ static int take_changes(struct link_puller *p, const struct link_message *m, uin
   return DW_OK;
 }
 
+/* Keeps the message until the other links have merged the writes that it needs. */
+static int take_changes_after_needs(struct link_puller *p, struct link_message m, uint64_t now_ns) {
+  struct link_entry needs;
+  if (!link_entries_begin_with(m.entries, LINK_NEEDS_KEY) || !p->opt.mesh) return take_changes(p, &m, now_ns);
+  dw_bytes rest = m.entries;
+  (void)link_entry_next(&rest, &needs);
+  if (link_mesh_has(p->opt.mesh, p->epoch, &p->prefixes, needs.record)) {
+    m.entries = rest;
+    p->waiting.len = 0;
+    return take_changes(p, &m, now_ns);
+  }
+  if (!p->waiting.len) {
+    p->waiting_since_ns = now_ns;
+    return link_message_encode(&m, &p->waiting);
+  }
+  if (now_ns < p->waiting_since_ns + NEEDS_WAIT_NS) return DW_OK;
+  p->opt.memory->relay_until_ns = now_ns + RELAY_NS;
+  return dw_fail(DW_STALE, "another link has fallen behind, so this one connects again to get its changes too");
+}
+
 bool link_puller_wants_input(const struct link_puller *p) {
-  return !p->writer || !link_writer_is_full(p->writer);
+  return !p->waiting.len && (!p->writer || !link_writer_is_full(p->writer));
 }
 
 static int take_message(struct link_puller *p, const struct link_message *m, uint64_t now_ns) {
@@ -299,7 +356,7 @@ static int take_message(struct link_puller *p, const struct link_message *m, uin
   if (m->type == LINK_REFUSAL) return take_refusal(p, m);
   if (m->type == LINK_WELCOME && p->stage == AWAITING_WELCOME) return take_welcome(p, m);
   if (m->type == LINK_RECORDS && p->stage == COMPARING) return take_records(p, m);
-  if (m->type == LINK_CHANGES && p->stage == STREAMING) return take_changes(p, m, now_ns);
+  if (m->type == LINK_CHANGES && p->stage == STREAMING) return take_changes_after_needs(p, *m, now_ns);
   return dw_fail(DW_CORRUPT, "the source sent a link message that is not valid at this point");
 }
 
@@ -324,13 +381,28 @@ static int check_unchanged(struct link_puller *p) {
   if (rc == DW_OK) rc = link_place_find(p->opt.engine, p->link.name, &place);
   if (rc == DW_OK) rc = read_summary(p, NULL, &summary);
   if (rc == DW_OK && (place.generation != p->place.generation ||
-                      !link_bytes_equal(link_bytes_of(&summary.rules), link_bytes_of(&p->summary.rules))))
-    rc = dw_fail(DW_STALE, "the link's settings or this cluster's merge rules have changed");
+                      !link_bytes_equal(link_bytes_of(&summary.rules), link_bytes_of(&p->summary.rules)) ||
+                      !link_bytes_equal(link_bytes_of(&summary.support), link_bytes_of(&p->summary.support))))
+    rc = dw_fail(DW_STALE, "the link's settings, or this cluster's merge rules or features, have changed");
   merge_summary_free(&summary);
   return rc;
 }
 
-static void note_merged(struct link_report *r, const struct link_batch *batch, uint64_t now_ns) {
+/* A busy link connects again when it could leave more to the direct links. */
+static int check_direct(struct link_puller *p, uint64_t now_ns) {
+  struct buf direct = {0}, needs = {0};
+  if (p->stage != STREAMING || p->opt.report->changes < p->changes_at_start + CHANGES_BEFORE_MESH) return DW_OK;
+  int rc = find_direct(p, now_ns, &direct);
+  for (size_t at = 0; rc == DW_OK && at < direct.len; at += sizeof(struct merge_origin_bytes))
+    if (!link_mesh_need(link_bytes_of(&p->direct), *(const struct merge_origin_bytes *)(direct.data + at), 0, &needs))
+      rc = dw_fail(DW_STALE, "the link connects again, so that its source leaves out what other links bring");
+  buf_free(&direct);
+  buf_free(&needs);
+  return rc;
+}
+
+static void note_merged(struct link_puller *p, const struct link_batch *batch, uint64_t now_ns) {
+  struct link_report *r = p->opt.report;
   if (!batch->has_position) return;
   r->merged_lsn = batch->position.lsn;
   r->current_ns = greatest(r->current_ns, batch->current_ns);
@@ -338,6 +410,8 @@ static void note_merged(struct link_report *r, const struct link_batch *batch, u
     r->state = DW_LINK_STREAMING;
   else if (now_ns > r->current_ns + 2 * LINK_HEARTBEAT_NS)
     r->state = DW_LINK_CATCHING_UP;
+  if (p->opt.mesh && !r->disagreement[0] && !p->link.bytes_per_s)
+    link_mesh_update(p->opt.mesh, r, p->epoch, p->source_origin, p->prefix_bytes, r->merged_lsn, r->current_ns);
 }
 
 static int merge_failed(struct link_puller *p, int rc) {
@@ -350,9 +424,10 @@ static int merge_failed(struct link_puller *p, int rc) {
 static int write_batch(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
   const struct link_batch *batch = link_writer_batch(p->writer);
   const dw_lsn lsn = batch->position.lsn;
+  if (batch->awaits_record) return DW_OK;
   const bool tests_merging = p->opt.report->cannot_merge && batch->current_ns;
   if (!batch->entries.len && !p->must_write && !tests_merging) {
-    if (link_writer_is_idle(p->writer)) note_merged(p->opt.report, batch, now_ns);
+    if (link_writer_is_idle(p->writer)) note_merged(p, batch, now_ns);
     if (!batch->progress.len && lsn < p->written_lsn + QUIET_COMMITS) return DW_OK;
     if (now_ns < p->written_ns + QUIET_WRITE_NS) return DW_OK;
   }
@@ -372,14 +447,21 @@ int link_puller_step(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
   if (p->stage != GREETING && p->residency_changes != engine_residency(p->opt.engine)->changes)
     return dw_fail(DW_STALE, "this cluster's residency rules have changed");
   if (now_ns >= p->checked_ns + CHECK_NS) {
-    if ((rc = check_unchanged(p))) return rc;
+    if ((rc = check_unchanged(p)) || (rc = check_direct(p, now_ns))) return rc;
     p->checked_ns = now_ns;
   }
   *due_ns = p->checked_ns + CHECK_NS;
   if (!p->writer) return DW_OK;
-  while ((rc = link_writer_take_result(p->writer, &merged)) == DW_OK) {
+  if (p->waiting.len && !link_writer_is_full(p->writer)) {
+    struct link_message m;
+    if ((rc = link_message_decode(p->waiting.data, p->waiting.len, &m)) ||
+        (rc = take_changes_after_needs(p, m, now_ns)))
+      return rc;
+  }
+  if (p->waiting.len) *due_ns = now_ns + NEEDS_POLL_NS;
+  while ((rc = link_writer_take_result(p->writer, &merged, &p->opt.memory->wanted)) == DW_OK) {
     p->opt.report->cannot_merge = false;
-    note_merged(p->opt.report, &merged, now_ns);
+    note_merged(p, &merged, now_ns);
   }
   return rc == DW_WOULD_BLOCK ? write_batch(p, now_ns, due_ns) : merge_failed(p, rc);
 }

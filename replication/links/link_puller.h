@@ -7,6 +7,7 @@
 #define DW_LINKS_LINK_PULLER_H
 
 #include "dabbawal_links.h"
+#include "replication/links/link_mesh.h"
 #include "wal/base/bytes.h"
 
 /* What the pullers of a link have achieved. It outlives connections. Begin with current_ns set to the present. */
@@ -29,10 +30,18 @@ bool link_report_is_behind(const struct link_report *, uint64_t now_ns);
  * which a link of this cluster is behind. */
 uint64_t link_yield_until_ns(dw_link_priority, unsigned behind, uint64_t now_ns);
 
+/* What one connection of a link leaves for the next. Zero-initialize it, and free `wanted` at the end. */
+struct link_memory {
+  struct buf wanted;       /* as in struct link_message */
+  uint64_t relay_until_ns; /* a direct link has fallen behind, so the source should leave out nothing until then */
+};
+
 struct link_puller_options {
   dw_engine *engine;
   const char *name;           /* of the link */
   struct link_report *report; /* borrowed; only calls of the puller change it */
+  struct link_memory *memory; /* likewise. If it is NULL, the link cannot copy a large collection */
+  struct link_mesh *mesh;     /* borrowed; may be NULL, and needs `memory` */
   /* Asks for a call of link_puller_step. Any thread may call it, but not after link_puller_destroy. May be NULL. */
   void (*wake)(void *arg);
   void *arg;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/store/store.h"
+#include "replication/links/link_mesh.h"
 #include "replication/links/link_settings.h"
 
 bool link_record_matches(const struct link_prefixes *p, dw_bytes record_key, struct slice *user_key) {
@@ -53,10 +54,27 @@ static int drop_overwritten(struct buf *entries, size_t from, size_t count) {
   return DW_OK;
 }
 
+/* Puts the pieces of each collection before its record, among the entries that begin at the offset `from`. */
+static int add_pieces(const struct wal_commit *c, uint64_t tag, struct buf *entries, size_t from) {
+  struct buf records = {0}, index = {0};
+  struct link_entry entry;
+  int rc = buf_append(&records, entries->data + from, entries->len - from);
+  if (rc == DW_OK) rc = merge_index_changes(c, tag, &index);
+  entries->len = from;
+  for (dw_bytes rest = link_bytes_of(&records); rc == DW_OK && link_entry_next(&rest, &entry);) {
+    if (merge_record_has_collection(entry.record))
+      rc = merge_each_change(&index, tag, entry.key, link_piece_append, entries);
+    if (rc == DW_OK) rc = link_entry_append(entries, &entry);
+  }
+  buf_free(&records);
+  buf_free(&index);
+  return rc;
+}
+
 int link_records_of_commit(const struct wal_commit *c, dw_lsn lsn, uint64_t tag, const struct link_prefixes *p,
                            const struct link_known *known, struct erasure_filter *erasures, struct buf *entries,
                            bool *rules_changed) {
-  bool has_records = false, is_echo = false, erased;
+  bool has_records = false, is_echo = false, has_collections = false, erased;
   const size_t from = entries->len;
   size_t count = 0;
   struct wal_op op;
@@ -79,11 +97,38 @@ int link_records_of_commit(const struct wal_commit *c, dw_lsn lsn, uint64_t tag,
     if (erased) continue;
     if ((rc = link_entry_append(entries, &entry))) return rc;
     count++;
+    has_collections = has_collections || (known->takes_pieces && merge_record_has_collection(entry.record));
   }
   if (rc != DW_NOT_FOUND) return rc;
   rc = count > 1 ? drop_overwritten(entries, from, count) : DW_OK;
+  if (rc == DW_OK && has_collections) rc = add_pieces(c, tag, entries, from);
   return rc || !count ? rc
                       : link_entry_append(entries, &(struct link_entry){{&(uint8_t){LINK_COMMIT_END_KEY}, 1}, {"", 1}});
+}
+
+struct direct_search {
+  dw_bytes origin, direct;
+  struct buf *needs;
+};
+
+/* This link has already sent this cluster's own writes. */
+static bool is_direct(void *arg, struct merge_origin_bytes origin, dw_lsn lsn) {
+  const struct direct_search *x = arg;
+  return link_bytes_equal(x->origin, (dw_bytes){&origin, sizeof origin}) ||
+         link_mesh_need(x->direct, origin, lsn, x->needs);
+}
+
+bool link_records_come_directly(const struct wal_commit *c, dw_bytes entries, const struct link_known *known,
+                                dw_bytes origin, dw_bytes direct, struct buf *needs) {
+  struct direct_search search = {origin, direct, needs};
+  struct link_entry entry;
+  struct merge_key k;
+  if (!direct.size || known->disagreement || merge_commit_has_own_write(c)) return false;
+  while (link_entry_next(&entries, &entry))
+    if (merge_key_parse((struct slice){entry.key.data, entry.key.size}, &k) &&
+        !merge_filter_all_lacking(known->sent ? known->sent : known->at_start, k.key, entry.record, is_direct, &search))
+      return false;
+  return true;
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------------- */

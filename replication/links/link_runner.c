@@ -37,6 +37,7 @@ struct link_runner {
   dw_link link;
   uint64_t generation; /* of `link` */
   struct link_report report;
+  struct link_memory memory;
   atomic_uint *counted; /* the counter of `backlog` that includes this link, or NULL */
 
   pthread_mutex_t mu; /* guards the rest */
@@ -113,7 +114,8 @@ struct session {
   struct link_puller *puller;
   struct link_socket socket;
   struct buf request;
-  bool logging_in; /* requests wait for the answer, because a node accepts only short commands before it */
+  bool has_replies; /* the puller had no room for the rest of the input */
+  bool logging_in;  /* requests wait for the answer, because a node accepts only short commands before it */
 };
 
 static int send_requests(struct session *c) {
@@ -146,7 +148,8 @@ static int take_replies(struct session *c, uint64_t now) {
   struct scanned_reply reply;
   size_t used = 0;
   int rc = DW_OK;
-  while (rc == DW_OK && used < in->len && (rc = next_reply(in->data + used, in->len - used, &reply)) == DW_OK) {
+  while (rc == DW_OK && used < in->len && link_puller_wants_input(c->puller) &&
+         (rc = next_reply(in->data + used, in->len - used, &reply)) == DW_OK) {
     used += reply.size;
     if (reply.kind == '$')
       rc = link_puller_receive(c->puller, reply.text.data, reply.text.size, now);
@@ -156,6 +159,7 @@ static int take_replies(struct session *c, uint64_t now) {
       rc = take_error(c, reply.text);
   }
   if (used) buf_consume(in, used);
+  c->has_replies = rc == DW_OK && in->len;
   if (!in->len && in->cap > (1u << 20)) buf_free(in);
   return rc == DW_WOULD_BLOCK ? DW_OK : rc;
 }
@@ -182,6 +186,7 @@ static int turn(struct session *c) {
   const uint64_t yield_ns = yield_until_ns(r, now);
   const bool receives = !yield_ns && link_puller_wants_input(c->puller);
   if (!receives) c->socket.heard_ns = now;
+  if (receives && c->has_replies) return take_replies(c, now);
   rc = link_socket_wait(&c->socket, receives, yield_ns ? least(yield_ns, due_ns) : due_ns);
   if (rc == DW_OK && now > c->socket.heard_ns + silence_ms * NS_PER_MS)
     rc = dw_fail(DW_TIMEOUT, "the remote node has sent nothing for %.1f s", (double)silence_ms / 1000);
@@ -195,7 +200,8 @@ static int turn(struct session *c) {
 static int run_connection(struct link_runner *r, const char *address, unsigned round) {
   struct session c = {.runner = r};
   r->report.state = DW_LINK_CONNECTING;
-  int rc = link_puller_create(&(struct link_puller_options){r->e, r->name, &r->report, wake, r}, &c.puller);
+  int rc = link_puller_create(
+      &(struct link_puller_options){r->e, r->name, &r->report, &r->memory, &r->backlog->mesh, wake, r}, &c.puller);
   if (rc) return rc;
   rc = link_socket_open(&c.socket, r->e, &r->link, address, round, r->wake_fd);
   c.logging_in = c.socket.io.out.len > 0;
@@ -275,6 +281,7 @@ static void *run(void *arg) {
 static void runner_free(struct link_runner *r) {
   if (r->wake_fd >= 0) close(r->wake_fd);
   pthread_mutex_destroy(&r->mu);
+  buf_free(&r->memory.wanted);
   free(r);
 }
 

@@ -4,11 +4,13 @@
 
 #include <stdatomic.h>
 
+#include "replication/links/link_mesh.h"
 #include "replication/links/link_settings.h"
 
-/* What the runners of one engine share: the number of links of each priority that are behind. */
+/* What the runners of one engine share. */
 struct link_backlog {
-  atomic_uint behind[DW_LINK_LOW + 1];
+  atomic_uint behind[DW_LINK_LOW + 1]; /* the number of links of each priority that are behind */
+  struct link_mesh mesh;
 };
 
 struct link_runner;

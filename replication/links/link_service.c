@@ -86,6 +86,7 @@ int link_service_create(dw_engine *e) {
   s->e = e;
   s->listed = UINT64_MAX;
   pthread_mutex_init(&s->mu, NULL);
+  pthread_mutex_init(&s->backlog.mesh.mu, NULL);
   service_init(&s->thread, engine_env(e));
   engine_services(e)->links = s;
   link_service_check(e);
@@ -129,5 +130,6 @@ void link_service_destroy(dw_engine *e) {
   engine_services(e)->links = NULL;
   service_destroy(&s->thread);
   pthread_mutex_destroy(&s->mu);
+  pthread_mutex_destroy(&s->backlog.mesh.mu);
   free(s);
 }

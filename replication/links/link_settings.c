@@ -6,14 +6,16 @@
 #include "engine/commit/batch_v2.h"
 #include "replication/links/link_records.h"
 #include "replication/util/address.h"
+#include "wal/base/minmax.h"
 
 #define SETTING_KEY "link:"
 #define PLACE_KEY "link-at:"
 #define COUNT_KEY MERGE_LINK_COUNT_KEY /* count:u8, and the LSN at which it was written */
 #define SETTING_HEAD_BYTES 10u
-#define PLACE_BYTES 105u
-#define SINCE_AT 89u /* older releases end the record here, or at START_AT */
+#define PLACE_BYTES 113u
+#define SINCE_AT 89u /* older releases end the record here, or at one of the next two */
 #define START_AT 97u
+#define INCARNATION_AT 105u
 #define FLAG_PAUSED 1u
 
 struct key {
@@ -138,7 +140,8 @@ static int decode_place(void *place, const char *val, size_t n) {
 
                            .position = {.lsn = get_u64(val + 33), .epoch = get_u64(val + 41)}};
   p->age.since_ms = n < START_AT ? p->stored_ms : get_u64(val + SINCE_AT);
-  p->age.start_lsn = n < PLACE_BYTES ? 0 : get_u64(val + START_AT);
+  p->age.start_lsn = n < INCARNATION_AT ? 0 : get_u64(val + START_AT);
+  p->incarnation = n < PLACE_BYTES ? 0 : get_u64(val + INCARNATION_AT);
   memcpy(&p->origin, val + 17, sizeof p->origin);
   for (size_t i = 0; i < 4; i++) p->position.history[i] = get_u64(val + 49 + 8 * i);
   return DW_OK;
@@ -157,6 +160,7 @@ int link_place_put(dw_batch *out, const char *name, const struct link_place *p) 
   put_u64(record + 81, p->stored_ms);
   put_u64(record + SINCE_AT, p->age.since_ms);
   put_u64(record + START_AT, p->age.start_lsn);
+  put_u64(record + INCARNATION_AT, p->incarnation);
   return batch_put_in(out, NS_CLUSTER, key.text, key.n, record, sizeof record);
 }
 
@@ -278,6 +282,30 @@ int link_settings_changed_at(dw_engine *e, dw_lsn *lsn) {
   *lsn = 0;
   const int rc = engine_look(e, NULL, NS_CLUSTER, COUNT_KEY, strlen(COUNT_KEY), see_count_lsn, lsn);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static int see_changed_at(void *lsn, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  return see_count_lsn(lsn, val, n);
+}
+
+static bool includes_some(const dw_link *l, dw_bytes prefix) {
+  for (size_t i = 0; i < l->prefix_count; i++)
+    if (!prefix.size || memcmp(l->prefixes[i].data, prefix.data, least(prefix.size, l->prefixes[i].size)) == 0)
+      return true;
+  return !l->prefix_count;
+}
+
+int link_decide_unlink(void *arg, struct write_view *v, dw_batch *out) {
+  struct link_unlinking *x = arg;
+  dw_lsn changed_at = 0;
+  const int rc = write_view_get(v, NS_CLUSTER, COUNT_KEY, strlen(COUNT_KEY), see_changed_at, &changed_at);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (changed_at != x->changed_at) return dw_fail(DW_STALE, "nothing was unlinked: a link has just changed; try again");
+  for (const dw_link *l = x->links; l < x->links + x->count; l++)
+    if (includes_some(l, x->unlinking.prefix))
+      return dw_fail(DW_INVALID, "nothing was unlinked: the link %s includes such keys; remove it first", l->name);
+  return merge_decide_unlink(&x->unlinking, v, out);
 }
 
 static int add_link(const dw_link *l, struct write_view *v, dw_batch *out) {

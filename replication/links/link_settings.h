@@ -2,7 +2,7 @@
  *
  *   "link:" name    -> flags:u8 priority:u8 bytes_per_s:u64 (length:u16 bytes){4}: remotes, user, credentials, prefixes
  *   "link-at:" name -> generation:u64 sequence:u64 has_position:u8 origin:16 lsn:u64 epoch:u64 history:u64{4}
- *                      stored_ms:u64 since_ms:u64 start_lsn:u64
+ *                      stored_ms:u64 since_ms:u64 start_lsn:u64 incarnation:u64
  *   "link-count"    -> count:u8
  *
  * Later releases may append fields to them. */
@@ -23,6 +23,7 @@ struct link_place {
   dw_position position;             /* in the source's log */
   uint64_t stored_ms;               /* when the position was stored, since the Unix epoch */
   struct link_age age;
+  uint64_t incarnation; /* of the source, like `origin`; 0 if either release was older */
 };
 
 /* Gets the LSN at which a link was last added or removed, or 0. Unlike link_settings_list, it does not sort the write
@@ -46,6 +47,16 @@ int link_place_put(dw_batch *out, const char *name, const struct link_place *);
 
 /* Returns the prefixes in encoded form, which is written to `room`. */
 dw_bytes link_settings_prefixes(const dw_link *, uint8_t room[LINK_PREFIXES_BYTES]);
+
+/* A write_decide_fn for dw_merge_unlink. It returns DW_INVALID if one of these links includes such keys, and
+ * DW_STALE if the links have changed since they were listed. */
+struct link_unlinking {
+  struct merge_unlinking unlinking;
+  dw_lsn changed_at; /* link_settings_changed_at, before the listing */
+  const dw_link *links;
+  size_t count;
+};
+int link_decide_unlink(void *link_unlinking, struct write_view *, dw_batch *out);
 
 /* A change of the settings: the argument of link_change_decide, which is a write_decide_fn. */
 struct link_change {

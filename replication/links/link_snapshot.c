@@ -25,7 +25,8 @@ int link_snapshot_ask(struct link_snapshot *s, struct link_message *m) {
 }
 
 /* Walks through the source's entries and the local records of the same range, both in the order of their keys. */
-static int list_differences(struct link_walk *walk, const struct link_message *m, struct buf *out, uint64_t *count) {
+static int list_differences(struct link_snapshot *s, const struct link_message *m, struct buf *out, uint64_t *count) {
+  struct link_walk *walk = &s->comparing;
   dw_bytes rest = m->entries;
   struct link_entry ours, theirs;
   for (bool has_theirs = link_entry_next(&rest, &theirs);;) {
@@ -34,9 +35,10 @@ static int list_differences(struct link_walk *walk, const struct link_message *m
     const int order = rc            ? 1
                       : !has_theirs ? -1
                                     : key_cmp(ours.key.data, ours.key.size, theirs.key.data, theirs.key.size);
-    if (order || !link_bytes_equal(ours.record, theirs.record)) {
+    if (order || s->has_pieces || !link_bytes_equal(ours.record, theirs.record)) {
       if ((rc = link_entry_append(out, order < 0 ? &(struct link_entry){.key = ours.key} : &theirs))) return rc;
       *count += order >= 0;
+      s->has_pieces = false;
     }
     if (order <= 0) link_walk_next(walk);
     if (order >= 0) has_theirs = link_entry_next(&rest, &theirs);
@@ -45,9 +47,12 @@ static int list_differences(struct link_walk *walk, const struct link_message *m
 
 int link_snapshot_take(struct link_snapshot *s, const struct link_message *m, struct buf *entries, uint64_t *count) {
   int rc = s->unanswered ? DW_OK : dw_fail(DW_CORRUPT, "the source sent records that were not asked for");
-  if (rc == DW_OK && !(m->flags & LINK_SAME)) {
+  if (rc == DW_OK && link_entries_begin_with(m->entries, LINK_PIECE_KEY)) {
+    s->has_pieces = true;
+    rc = buf_append(entries, m->entries.data, m->entries.size);
+  } else if (rc == DW_OK && !(m->flags & LINK_SAME)) {
     rc = link_walk_seek(&s->comparing, s->local, s->prefixes, link_bytes_of(&s->answered_to));
-    if (rc == DW_OK) rc = list_differences(&s->comparing, m, entries, count);
+    if (rc == DW_OK) rc = list_differences(s, m, entries, count);
   }
   if (rc) return rc;
   if (m->flags & LINK_LAST) s->unanswered--;

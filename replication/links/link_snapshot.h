@@ -13,6 +13,7 @@ struct link_snapshot {
   struct link_walk asking, comparing;
   struct buf asked_to, next_to, answered_to;
   bool asked_all;
+  bool has_pieces; /* the last entries were pieces, so the next record is kept even if it is equal */
   unsigned unanswered;
 };
 

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "engine/collections/encoding.h"
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/links.h"
 #include "engine/feed/commit_source.h"
@@ -46,10 +47,13 @@ struct link_source {
   struct buf compared_rules;      /* of this cluster, when that was found */
   dw_lsn first_lost_lsn;          /* as for merge_link_prefixes, if the prefixes are not linked yet */
 
-  dw_snapshot *snapshot; /* while ranges are compared */
+  dw_snapshot *snapshot; /* while ranges are compared, or the wanted record is sent */
   struct buf request_bytes;
   struct link_message request;
   struct link_walk walk;
+  struct merge_copy copy; /* of the collection of the walk's record */
+  bool has_copied;        /* that copy has begun */
+  bool sends_wanted;      /* the stream begins with the walk's record */
 
   struct commit_source log;
   struct erasure_filter *erasure_filter;
@@ -65,6 +69,10 @@ struct link_source {
   struct erasure_export export;
   dw_lsn purged_lsn; /* of this node, when check_purged last looked */
   bool sent_end;     /* the last message reported the end of the log */
+
+  struct buf needs, commit_needs; /* of the commits that were left out since the last message, and of one commit */
+  bool needs_follow;              /* they belong to the next message, and this one ends at the next field */
+  dw_position before_needs;
 
   struct buf entries;
   struct link_compression compression;
@@ -89,6 +97,7 @@ int link_source_create(dw_engine *e, link_admit_fn admit, void *arg, struct link
 }
 
 static void end_comparison(struct link_source *s) {
+  merge_copy_close(&s->copy);
   link_walk_end(&s->walk);
   dw_snapshot_destroy(s->snapshot);
   s->snapshot = NULL;
@@ -113,6 +122,8 @@ void link_source_destroy(struct link_source *s) {
   buf_free(&s->sent_progress);
   buf_free(&s->erasures);
   buf_free(&s->entries);
+  buf_free(&s->needs);
+  buf_free(&s->commit_needs);
   free(s);
 }
 
@@ -184,7 +195,7 @@ static int check_rules(struct link_source *s) {
 }
 
 /* The source of a one-way link has no link of its own that would make it keep merge records. The puller tries again
- * until it does. Linking cannot be undone, so a link that could not work links nothing. */
+ * until it does. A link that could not work links nothing. */
 static int start_keeping_records(struct link_source *s) {
   const struct dw_message not_ready = dw_error_keep();
   int rc = permanent(s, compare_rules(s, NULL));
@@ -276,6 +287,7 @@ static int take_hello(struct link_source *s, const void *message, size_t n, uint
   rate_limit_set(&s->limit, s->hello.bytes_per_s, now_ns);
   s->stage = WELCOMING;
   s->known.origin = s->hello.origin;
+  s->known.takes_pieces = s->hello.flags & LINK_TAKES_PIECES;
   s->export = (struct erasure_export){.puller = puller_cluster(s),
                                       .progress = s->hello.progress,
                                       .prefixes = link_merge_prefixes(&s->prefixes),
@@ -289,7 +301,7 @@ static int take_request(struct link_source *s, const void *message, size_t n) {
   if (rc) return rc;
   if (s->request.type != LINK_STREAM && (s->request.type != LINK_COMPARE || !s->snapshot)) return unexpected();
   s->stage = s->request.type == LINK_STREAM ? STREAMING : COMPARING;
-  if (s->stage == STREAMING) end_comparison(s);
+  if (s->stage == STREAMING && !s->sends_wanted) end_comparison(s);
   return DW_OK;
 }
 
@@ -350,6 +362,15 @@ static int find_lost_commits(struct link_source *s) {
   return rc;
 }
 
+/* Returns DW_NOT_FOUND if the record was dropped. Only a snapshot can then tell the puller what became of the key. */
+static int find_wanted(struct link_source *s) {
+  struct link_entry entry;
+  int rc = link_walk_seek(&s->walk, s->snapshot, &s->prefixes, s->hello.wanted);
+  if (rc == DW_OK) rc = link_walk_peek(&s->walk, (dw_bytes){0}, &entry);
+  s->sends_wanted = rc == DW_OK && link_bytes_equal(entry.key, s->hello.wanted);
+  return rc || s->sends_wanted ? rc : DW_NOT_FOUND;
+}
+
 static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *m) {
   struct engine_identity self;
   dw_position now;
@@ -365,16 +386,20 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
   if (rc == DW_OK) rc = read_summary(s, now_ns, &s->snapshot, &now);
   if (rc == DW_OK) rc = write_history(s, &s->entries);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
+  if (rc == DW_OK && s->hello.wanted.size && (rc = find_wanted(s)) && rc != DW_NOT_FOUND) return rc;
   if (rc && s->known.disagreement) return permanent(s, compare_rules(s, NULL));
+  merge_note_puller(s->e, s->known.at_start, link_merge_prefixes(&s->prefixes));
   *m = (struct link_message){.type = LINK_WELCOME,
                              .disagreement = {s->disagreement.text, strlen(s->disagreement.text)},
-                             .flags = s->export.has_lost_commits ? LINK_LOST_COMMITS : 0,
+                             .flags = (s->export.has_lost_commits ? LINK_LOST_COMMITS : 0u) |
+                                      (s->summary.has_restored_rights ? LINK_RESTORED_RIGHTS : 0u),
+                             .incarnation = s->summary.incarnation,
                              .cluster = self.cluster_id,
                              .name = {s->summary.name, strlen(s->summary.name)},
                              .origin = link_bytes_of(&s->summary.origin),
                              .history = link_bytes_of(&s->entries)};
   if (rc == DW_OK) {
-    end_comparison(s);
+    if (!s->sends_wanted) end_comparison(s);
     m->flags |= LINK_HAS_POSITION;
   } else {
     log_batch_clear(&s->log.batch);
@@ -413,11 +438,28 @@ static int compare_range(struct link_source *s, struct link_message *m) {
   return DW_OK;
 }
 
+/* Opens a copy if the walk's record has a large collection that the puller lacks. */
+static int open_copy(struct link_source *s, const struct link_entry *entry) {
+  struct slice key;
+  if (s->has_copied || !s->known.takes_pieces || !merge_record_has_collection(entry->record)) return DW_OK;
+  s->has_copied =
+      link_bytes_equal(entry->key, s->hello.wanted) || (link_record_matches(&s->prefixes, entry->key, &key) &&
+                                                        merge_filter_needs(s->known.at_start, key, entry->record));
+  return s->has_copied ? merge_copy_open(&s->copy, s->snapshot, entry->key, entry->record) : DW_OK;
+}
+
+/* A message ends before a copy, even if it is empty, and each piece has a message of its own. So nothing comes between
+ * the pieces and their record. */
 static int copy_range(struct link_source *s, size_t bytes, struct link_message *m) {
   struct link_entry entry;
-  int rc;
-  while ((rc = link_walk_peek(&s->walk, s->request.to, &entry)) == DW_OK && s->entries.len < bytes) {
+  const bool has_piece = s->copy.is_open;
+  int rc = has_piece ? merge_copy_next(&s->copy, bytes, link_piece_append, &s->entries) : DW_OK;
+  if (rc) return rc;
+  while ((rc = link_walk_peek(&s->walk, s->request.to, &entry)) == DW_OK && s->entries.len < bytes && !has_piece) {
+    if ((rc = open_copy(s, &entry))) return rc;
+    if (s->copy.is_open) break;
     if ((rc = link_entry_append(&s->entries, &entry))) return rc;
+    s->has_copied = false;
     link_walk_next(&s->walk);
   }
   if (rc && rc != DW_NOT_FOUND) return rc;
@@ -440,6 +482,21 @@ static bool changes_summary(const struct wal_commit *c) {
   return false;
 }
 
+/* Removes the entries of the last commit if the puller has a direct link for them. The writes that it then needs must
+ * not hold up the commits before, or two links could wait for each other. */
+static int leave_out_if_direct(struct link_source *s, size_t from, const dw_position *before) {
+  if (s->entries.len == from || !s->hello.direct.size) return DW_OK;
+  const int rc = link_bytes_keep(&s->commit_needs, from ? (dw_bytes){0} : link_bytes_of(&s->needs));
+  if (rc ||
+      !link_records_come_directly(&s->log.commit, (dw_bytes){s->entries.data + from, s->entries.len - from}, &s->known,
+                                  link_bytes_of(&s->summary.origin), s->hello.direct, &s->commit_needs))
+    return rc;
+  s->entries.len = from;
+  s->needs_follow = from != 0;
+  s->before_needs = *before;
+  return from ? DW_OK : link_bytes_keep(&s->needs, link_bytes_of(&s->commit_needs));
+}
+
 /* Takes whole commits from at most one batch of the log. */
 static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
   bool rules_changed = false;
@@ -453,11 +510,13 @@ static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
     if (rc) return s->caught_up ? DW_OK : rc;
     rc = commit_source_next(&s->log);
   }
-  for (; rc == DW_OK; rc = commit_source_next(&s->log)) {
+  for (dw_position before = s->log.at; rc == DW_OK; before = s->log.at, rc = commit_source_next(&s->log)) {
+    const size_t from = s->entries.len;
     if (changes_summary(&s->log.commit)) s->changed_lsn = s->log.at.lsn;
     rc = link_records_of_commit(&s->log.commit, s->log.at.lsn, s->log.batch.tag, &s->prefixes, &s->known,
                                 s->erasure_filter, &s->entries, &rules_changed);
-    if (rc || s->entries.len >= bytes) break;
+    if (rc == DW_OK) rc = leave_out_if_direct(s, from, &before);
+    if (rc || s->entries.len >= bytes || s->needs_follow) break;
   }
   if (rc && rc != DW_NOT_FOUND) return rc;
   erasure_filter_extend_position(s->erasure_filter, &s->log.at);
@@ -465,18 +524,50 @@ static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
   return rules_changed ? refresh_summary(s, now_ns) : DW_OK;
 }
 
+/* The record is newer than the position, so the commits that follow change nothing until they reach it. */
+static int send_wanted(struct link_source *s, size_t bytes, uint64_t now_ns, struct link_message *m) {
+  struct link_entry entry;
+  int rc = link_walk_peek(&s->walk, (dw_bytes){0}, &entry);
+  if (rc || (rc = open_copy(s, &entry))) return rc;
+  s->sends_wanted = s->copy.is_open;
+  rc = s->sends_wanted ? merge_copy_next(&s->copy, bytes, link_piece_append, &s->entries)
+                       : link_entry_append(&s->entries, &entry);
+  if (!s->sends_wanted) end_comparison(s);
+  *m = (struct link_message){.type = LINK_CHANGES,
+                             .position = s->log.at,
+                             .end_lsn = greatest(s->summary_lsn, s->log.at.lsn + 1),
+                             .clock_ms = now_ns / 1000000u,
+                             .entries = link_bytes_of(&s->entries)};
+  return rc;
+}
+
+static int put_needs_first(struct link_source *s) {
+  struct buf first = {0};
+  int rc = link_entry_append(&first, &(struct link_entry){{&(uint8_t){LINK_NEEDS_KEY}, 1}, link_bytes_of(&s->needs)});
+  if (rc == DW_OK) rc = buf_splice(&s->entries, 0, 0, &(struct slice){first.data, first.len}, 1);
+  buf_free(&first);
+  s->needs.len = 0;
+  return rc;
+}
+
 static int stream(struct link_source *s, size_t bytes, uint64_t now_ns, struct link_message *m) {
+  if (s->sends_wanted) return send_wanted(s, bytes, now_ns, m);
   const bool heartbeat = now_ns - s->sent_ns >= LINK_HEARTBEAT_NS;
   int rc = take_commits(s, bytes, now_ns);
+  if (rc == DW_OK && s->needs.len) rc = put_needs_first(s);
+  if (rc == DW_OK && s->needs_follow) rc = link_bytes_keep(&s->needs, link_bytes_of(&s->commit_needs));
   if (rc) return rc;
-  if (s->erasures.len && s->log.at.lsn >= s->summary_lsn) {
+  const dw_position at = s->needs_follow ? s->before_needs : s->log.at;
+  s->caught_up &= !s->needs_follow;
+  s->needs_follow = false;
+  if (s->erasures.len && at.lsn >= s->summary_lsn) {
     if ((rc = buf_append(&s->entries, s->erasures.data, s->erasures.len))) return rc;
     buf_free(&s->erasures);
   }
-  const bool has_progress = s->summary_unsent && s->log.at.lsn >= s->summary_lsn;
+  const bool has_progress = s->summary_unsent && at.lsn >= s->summary_lsn;
   if (!s->entries.len && !has_progress && !heartbeat && s->sent_end == s->caught_up) return DW_OK;
   *m = (struct link_message){.type = LINK_CHANGES,
-                             .position = s->log.at,
+                             .position = at,
                              .end_lsn = greatest(s->log.watch.seen.lsn, s->log.at.lsn),
                              .clock_ms = now_ns / 1000000u,
                              .entries = link_bytes_of(&s->entries)};

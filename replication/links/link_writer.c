@@ -11,6 +11,7 @@
 #include "engine/read/prefetch.h"
 #include "engine/erasure/links.h"
 #include "replication/links/link_records.h"
+#include "wal/base/minmax.h"
 
 #define WRITES_IN_FLIGHT 4u
 #define BATCH_BYTES (128u << 10)                   /* all local writers wait while a batch is merged, so it is small */
@@ -29,6 +30,8 @@ struct write {
   struct erasure_suspects suspects;
   struct link_place stored; /* before the write */
   struct buf erasures;      /* of dw_bytes: the records that a worker has passed */
+  struct merge_content content;
+  dw_bytes last_key; /* of the record that was merged last */
   bool partly;
   bool done; /* guarded by mu */
   int rc;
@@ -42,6 +45,7 @@ struct link_writer {
   struct buf prefix_bytes;
   struct merge_filter *snapshot_progress; /* may be NULL */
   struct link_prefixes prefixes;
+  struct merge_source source;
   uint64_t epoch, families;
   bool holds_position;
   dw_lsn source_lsn, reached_lsn; /* as for link_age_update */
@@ -100,7 +104,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   int rc = link_bytes_keep(&w->prefix_bytes, o->prefixes);
   if (rc == DW_OK && o->snapshot_progress.size)
     rc = merge_filter_create((dw_bytes){0}, o->snapshot_progress, &w->snapshot_progress);
-  if (rc == DW_OK) rc = erasure_link_create(o->engine, get_u64(o->origin.cluster), o->history, &w->erasures);
+  if (rc == DW_OK) rc = erasure_link_create(o->engine, get_u64(o->source.origin.cluster), o->history, &w->erasures);
   if (rc) {
     link_writer_destroy(w);
     return rc;
@@ -108,7 +112,9 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   w->source_lsn = o->source_lsn;
   w->source_lost_commits = o->source_lost_commits;
   w->reached_lsn = o->place.position.lsn;
-  w->place.origin = o->origin;
+  w->source = o->source;
+  w->place.origin = o->source.origin;
+  w->place.incarnation = o->source.incarnation;
   w->families = o->families;
   w->holds_position = o->held != NULL;
   if (o->held) w->place.position = *o->held;
@@ -123,7 +129,7 @@ struct link_batch *link_writer_batch(struct link_writer *w) {
 }
 
 bool link_writer_is_full(const struct link_writer *w) {
-  return w->next.entries.len >= BATCH_BYTES;
+  return w->next.is_closed || (w->next.entries.len >= BATCH_BYTES && !w->next.awaits_record);
 }
 
 bool link_writer_is_idle(const struct link_writer *w) {
@@ -153,6 +159,13 @@ static int merge_earlier_progress(const struct write *write, struct write_view *
   return merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored->origin, stored->position.lsn);
 }
 
+static int merge_record(struct write *write, struct erasure_arrival *arrival, const struct link_entry *entry) {
+  const int rc = erasure_arrival_merge(arrival, entry->key, entry->record, write->writer->snapshot_progress);
+  write->last_key = entry->key;
+  write->content.pieces.len = 0;
+  return rc;
+}
+
 /* Sets `partly` if the write has no room for the whole batch. A worker leaves the erasures to the leader, so it
  * also stops before records that may depend on them. */
 static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
@@ -162,14 +175,17 @@ static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
   struct link_entry entry;
   struct slice key;
   write->partly = false;
-  write->erasures.len = 0;
+  write->erasures.len = write->content.pieces.len = 0;
   int rc = merge_earlier_progress(write, v, out);
+  if (rc == DW_OK) rc = merge_offer_content(v, &write->content);
   for (dw_bytes rest = link_bytes_of(&write->batch.entries);
        rc == DW_OK && !write->partly && link_entry_next(&rest, &entry);) {
     const bool is_erasure = link_entry_is(&entry, LINK_ERASURE_KEY);
     const bool needs_erasures = !is_erasure && write->erasures.len && erasure_arrival_has_more_suspects(&arrival);
     if (link_entry_is(&entry, LINK_COMMIT_END_KEY))
       write->partly = rest.size && out->body.len >= WRITE_BYTES;
+    else if (link_entry_is(&entry, LINK_PIECE_KEY))
+      rc = buf_append(&write->content.pieces, &entry.record, sizeof entry.record);
     else if (out->body.len >= WRITE_MAX_BYTES || needs_erasures)
       write->partly = true;
     else if (is_erasure)
@@ -178,7 +194,7 @@ static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
     else if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
     else
-      rc = erasure_arrival_merge(&arrival, entry.key, entry.record, w->snapshot_progress);
+      rc = merge_record(write, &arrival, &entry);
   }
   return rc ? rc : merge_incoming_end(v, out);
 }
@@ -219,7 +235,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
       stored.sequence > w->accepted || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
   w->accepted = write->place.sequence;
-  if ((rc = merge_check_source(v, write->place.origin)) || (rc = merge_check_families(v, w->families))) return rc;
+  if ((rc = merge_check_source(v, out, &w->source)) || (rc = merge_check_families(v, w->families))) return rc;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);
@@ -245,6 +261,7 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   prefetch_set_free(write->prefetched);
   erasure_suspects_free(&write->suspects);
   buf_free(&write->erasures);
+  buf_free(&write->content.pieces);
   pthread_mutex_lock(&w->mu);
   write->done = true;
   write->rc = rc;
@@ -258,7 +275,7 @@ static struct prefetch_set *prefetch_records(const struct link_writer *w) {
   struct prefetch_set *set = NULL;
   struct link_entry entry;
   for (dw_bytes rest = link_bytes_of(&w->next.entries); link_entry_next(&rest, &entry);) {
-    if (link_entry_is(&entry, LINK_COMMIT_END_KEY)) continue;
+    if (entry.key.size == 1) continue; /* it is not a record */
     if (!prefetch_needed(w->e, NULL, NS_MERGE_STATE, entry.key.data, entry.key.size)) continue;
     if (!set && !(set = prefetch_set_create(1 + rest.size / 64, PREFETCH_BYTES))) break;
     struct prefetch_entry *added = prefetch_add(set, NS_MERGE_STATE, entry.key.data, entry.key.size);
@@ -302,7 +319,8 @@ int link_writer_submit(struct link_writer *w) {
   pthread_mutex_unlock(&w->mu);
   struct policy_lookup hint;
   hint_policy(w, &hint);
-  write_source_of_thread = (struct write_source){&w->stream, priority, (uint32_t)write->batch.entries.len, true};
+  write_source_of_thread = (struct write_source){
+      &w->stream, priority, (uint32_t)least(write->batch.entries.len, (size_t)WRITE_MAX_BYTES), true};
   if (rc == DW_OK)
     rc = conditional_write_async(w->e, NULL, NULL, &(struct conditional_write){decide, write}, true, completed, write);
   write_source_of_thread = (struct write_source){0};
@@ -322,7 +340,7 @@ int link_writer_submit(struct link_writer *w) {
   return DW_OK;
 }
 
-int link_writer_take_result(struct link_writer *w, struct link_batch *out) {
+int link_writer_take_result(struct link_writer *w, struct link_batch *out, struct buf *wanted) {
   struct write *write = &w->writes[w->oldest];
   pthread_mutex_lock(&w->mu);
   const bool done = w->count && write->done;
@@ -330,6 +348,7 @@ int link_writer_take_result(struct link_writer *w, struct link_batch *out) {
   if (!done) return DW_WOULD_BLOCK;
   w->oldest = (w->oldest + 1) % WRITES_IN_FLIGHT;
   w->count--;
+  if (write->rc && write->content.needs_copy) (void)link_bytes_keep(wanted, write->last_key); /* or it fails again */
   batch_free(&write->batch);
   *out = write->batch;
   return dw_fail_again(write->rc, &write->why);

@@ -13,6 +13,8 @@ struct link_batch {
   struct buf entries;
   struct buf progress; /* the writes that this cluster has once the entries are merged; may be empty */
   bool has_position, ends_snapshot;
+  bool awaits_record; /* it ends with the pieces of a copy, so it cannot be written yet */
+  bool is_closed;     /* it takes no more entries */
   dw_position position;
   uint64_t current_ns; /* with this batch, the link has all that the source had at this time; 0 if that is unknown */
 };
@@ -21,15 +23,15 @@ struct link_writer_options {
   dw_engine *engine;
   const char *name; /* of the link */
   dw_bytes prefixes;
-  dw_bytes snapshot_progress;       /* of the source at its snapshot; empty if the link needs none */
-  struct link_place place;          /* as it is stored */
-  struct merge_origin_bytes origin; /* of the source */
-  dw_bytes history;                 /* from its WELCOME */
-  dw_lsn source_lsn;                /* likewise: the position of the snapshot, or from which the stream goes on */
-  bool source_lost_commits;         /* likewise */
-  uint64_t families;                /* of the summary in HELLO */
-  const dw_position *held; /* if the source leaves out some keys, the position to store instead of later ones */
-  uint64_t epoch;          /* writes fail in any other epoch */
+  dw_bytes snapshot_progress; /* of the source at its snapshot; empty if the link needs none */
+  struct link_place place;    /* as it is stored */
+  struct merge_source source;
+  dw_bytes history;         /* from its WELCOME */
+  dw_lsn source_lsn;        /* likewise: the position of the snapshot, or from which the stream goes on */
+  bool source_lost_commits; /* likewise */
+  uint64_t families;        /* of the summary in HELLO */
+  const dw_position *held;  /* if the source leaves out some keys, the position to store instead of later ones */
+  uint64_t epoch;           /* writes fail in any other epoch */
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);
   void *arg;
@@ -47,7 +49,8 @@ bool link_writer_is_idle(const struct link_writer *); /* no write is in flight *
 /* Starts a write of the batch, and begins an empty one. Returns DW_WOULD_BLOCK if there is no room for it yet. */
 int link_writer_submit(struct link_writer *);
 /* Takes the result of the oldest write: DW_OK with its batch, which has no buffers, DW_WOULD_BLOCK if it has not
- * completed or there is none, or the write's error. */
-int link_writer_take_result(struct link_writer *, struct link_batch *);
+ * completed or there is none, or the write's error. If the write has failed because it needs the copy of a collection,
+ * the key of that record replaces the content of `wanted`. */
+int link_writer_take_result(struct link_writer *, struct link_batch *, struct buf *wanted);
 
 #endif

@@ -347,7 +347,11 @@ START_TEST(a_link_merges_and_logs_conflicts) {
   ck_assert(!multi::link_list(west).at(0).paused);
   multi::link_remove(west, "east");
   ck_assert(multi::link_list(west).empty() && !multi::try_merge_forget(west, "east"));
+  multi::merge_replace(west, "east", multi::merge_get_status(west).incarnation);
   multi::merge_forget(west, "east", DW_MERGE_FORCE);
+  ck_assert(!multi::try_merge_relink(west, ""));
+  multi::merge_unlink(west, "", DW_MERGE_FORCE);
+  ck_assert(multi::merge_get_status(west).unlinked_prefixes == 1);
 }
 END_TEST
 #endif

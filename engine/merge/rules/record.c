@@ -13,7 +13,8 @@ uint64_t merge_cluster_id(const char *name, size_t n) {
 
 void merge_record_clear(struct merge_record *r) {
   r->entries_n = r->sums_n = 0;
-  r->deadline_time = r->deadline_ms = 0;
+  r->deadline_time = r->deadline_ms = r->expired_time = r->set_after = 0;
+  r->extended = false;
 }
 
 void merge_record_free(struct merge_record *r) {
@@ -95,16 +96,24 @@ struct merge_sum *merge_record_sum(struct merge_record *r, struct merge_origin o
 
 uint64_t merge_record_time(const struct merge_record *r) {
   uint64_t time = r->deadline_time;
-  for (uint32_t i = 0; i < r->entries_n; i++) time = greatest(time, r->entries[i].time);
+  for (uint32_t i = 0; i < r->entries_n; i++)
+    time = greatest(time, greatest(r->entries[i].time, r->entries[i].ttl_time));
   return time;
 }
 
 /* ---- join ------------------------------------------------------------------------------------------ */
 
-/* At the same LSN, an entry without a version is newer: its cluster has seen the write that replaced the version. */
+static bool is_overwritten(const struct merge_entry *e) {
+  return e->kind == MERGE_NO_VERSION && !e->expired;
+}
+
+/* At the same LSN, an overwritten entry is newest: its cluster has seen the write that replaced the version. An expiry
+ * ends only the expiry time that it saw. */
 static bool entry_newer(const struct merge_entry *a, const struct merge_entry *b) {
   if (a->lsn != b->lsn) return a->lsn > b->lsn;
-  return a->kind == MERGE_NO_VERSION && b->kind != MERGE_NO_VERSION;
+  if (is_overwritten(a) || is_overwritten(b)) return !is_overwritten(b);
+  if (a->ttl_time != b->ttl_time) return a->ttl_time > b->ttl_time;
+  return a->expired != b->expired ? a->expired : a->deadline_ms - 1 > b->deadline_ms - 1;
 }
 
 static bool join_entries(struct merge_record *out, const struct merge_record *a, const struct merge_record *b) {
@@ -151,7 +160,7 @@ static bool join_sums(struct merge_record *out, const struct merge_record *a, co
 /* The later setting wins. At the same time the longer life wins; subtracting 1 makes "no expiry" the longest. */
 static bool deadline_newer(const struct merge_record *a, const struct merge_record *b) {
   if (a->deadline_time != b->deadline_time) return a->deadline_time > b->deadline_time;
-  return a->deadline_ms - 1 > b->deadline_ms - 1;
+  return a->deadline_ms != b->deadline_ms ? a->deadline_ms - 1 > b->deadline_ms - 1 : a->set_after > b->set_after;
 }
 
 int merge_join(struct merge_record *out, const struct merge_record *a, const struct merge_record *b, bool *changed) {
@@ -161,7 +170,11 @@ int merge_join(struct merge_record *out, const struct merge_record *a, const str
   const bool entries = join_entries(out, a, b), sums = join_sums(out, a, b), deadline = deadline_newer(b, a);
   out->deadline_time = (deadline ? b : a)->deadline_time;
   out->deadline_ms = (deadline ? b : a)->deadline_ms;
-  if (changed) *changed = entries || sums || deadline;
+  out->set_after = (deadline ? b : a)->set_after;
+  out->expired_time = greatest(a->expired_time, b->expired_time);
+  out->extended = a->extended || b->extended;
+  if (changed)
+    *changed = entries || sums || deadline || out->expired_time != a->expired_time || out->extended != a->extended;
   return DW_OK;
 }
 

@@ -44,12 +44,20 @@ struct merge_entry {
   const uint8_t *value; /* may be NULL if vlen is 0 */
   uint64_t time;        /* hybrid logical time (hybrid_clock.h) */
   uint64_t deadline_ms; /* expiry time, or 0 */
+
+  /* Only in an extended record: */
+  uint64_t ttl_time; /* the hybrid time of the last change of deadline_ms, or 0 */
+  bool expired;      /* with MERGE_NO_VERSION: the version has expired, and a later ttl_time brings it back */
+  bool saw_steps;    /* the write has replaced steps of another origin, so it also replaces a concurrent fold */
+  uint64_t folded;   /* with MERGE_FOLDED: the part of the value that comes from steps, like a sum's total */
+  uint64_t moves;    /* with the other kinds: how often the home had moved. More moves win, whatever the time */
 };
 
-#define MERGE_ACCOUNT_COUNTER 0u  /* the increments of a `counter` */
-#define MERGE_ACCOUNT_REQUESTS 1u /* how much of a `bounded` stock the origin has asked for */
+#define MERGE_ACCOUNT_COUNTER 0u /* the increments of a `counter` */
+#define MERGE_ACCOUNT_REQUESTS                                                                                         \
+  1u /* how much of a `bounded` stock the origin has asked for. For a score, its rounding errors */
 
-/* What one origin has added to one account. Totals wrap around at 2^64. */
+/* What one origin has added to one account. Totals wrap around at 2^64. Those of a score are the bits of a double. */
 struct merge_sum {
   struct merge_origin origin;
   uint64_t account;                  /* MERGE_ACCOUNT_*, or the cluster whose share of a `bounded` stock this changes */
@@ -63,7 +71,21 @@ struct merge_record {
   struct merge_sum *sums;      /* sorted by origin and account */
   uint32_t entries_n, entries_cap, sums_n, sums_cap;
   uint64_t deadline_time, deadline_ms; /* a counter's expiry time, and the hybrid time at which it was set, or 0 */
+
+  /* An older release cannot decode an extended record. Any join with one is extended. */
+  bool extended;
+  uint64_t expired_time; /* the greatest deadline_time that a cluster has found expired, or 0 */
+  uint64_t set_after;    /* the expired_time that was known when the expiry time was set */
 };
+
+/* Returns true if the last setting of the expiry time has expired. The sums then no longer show. */
+static inline bool merge_record_has_expired(const struct merge_record *r) {
+  return r->expired_time && r->expired_time >= r->deadline_time;
+}
+/* Returns true if the expiry time was set by a cluster that had not heard of this expiry of an earlier setting. */
+static inline bool merge_record_outlasts(const struct merge_record *r, uint64_t expired_time) {
+  return r->set_after < expired_time && expired_time < r->deadline_time && !merge_record_has_expired(r);
+}
 
 void merge_record_clear(struct merge_record *); /* makes it the record of a key that was never written */
 void merge_record_free(struct merge_record *);  /* leaves it zeroed */
@@ -75,6 +97,7 @@ int merge_record_decode(struct merge_record *, const void *bytes, size_t n);
  * bytes. If `omit` is one of the record's entries, its value is left out, so that the visible value need not be stored
  * twice. Call merge_record_attach after decoding such a record. */
 int merge_record_encode(const struct merge_record *, const struct merge_entry *omit, struct buf *out);
+bool merge_record_is_extended(const void *bytes, size_t n); /* without decoding it */
 bool merge_record_omits_value(const struct merge_record *);
 void merge_record_attach(struct merge_record *, const void *value, size_t n);
 
@@ -118,6 +141,10 @@ int merge_record_reserve(struct merge_record *, size_t entries, size_t sums);
 
 static inline void merge_entry_drop_version(struct merge_entry *e) {
   *e = (struct merge_entry){.origin = e->origin, .lsn = e->lsn};
+}
+
+static inline bool merge_entry_has_value(const struct merge_entry *e) {
+  return e && (e->kind == MERGE_VALUE || e->kind == MERGE_FOLDED);
 }
 
 static inline int merge_sum_compare(const struct merge_sum *a, const struct merge_sum *b) {

@@ -4,6 +4,7 @@
 #include "engine/merge/rules/record.h"
 
 #define RECORD_FORMAT 1u
+#define EXTENDED_FORMAT 2u
 #define HAS_SUMS 0x10u /* in the first byte, above the format */
 #define HAS_DEADLINE 0x20u
 
@@ -11,12 +12,16 @@
 #define ENTRY_OMITTED 0x04u
 #define ENTRY_EXPIRES 0x08u
 #define ENTRY_TYPED 0x10u
+#define ENTRY_TTL_TIME 0x20u /* this and the next two are only in an extended record */
+#define ENTRY_NUMBER 0x40u
+#define ENTRY_SAW_STEPS 0x80u
+#define ENTRY_EXTENDED (ENTRY_TTL_TIME | ENTRY_NUMBER | ENTRY_SAW_STEPS)
 
 #define ENTRY_MIN_BYTES 18u
-#define ENTRY_MAX_BYTES 64u /* without the value */
+#define ENTRY_MAX_BYTES 96u /* without the value */
 #define SUM_MIN_BYTES 23u
 #define SUM_MAX_BYTES 96u
-#define OTHER_MAX_BYTES 40u
+#define OTHER_MAX_BYTES 64u
 
 static bool holds_value(enum merge_version_kind kind) {
   return kind == MERGE_VALUE || kind == MERGE_FOLDED;
@@ -41,7 +46,11 @@ static uint8_t *put_entry(uint8_t *p, const struct merge_entry *e, bool omit) {
   p = put_origin(p, e->origin);
   p += varint64_put(p, e->lsn);
   uint8_t *flags = p++;
-  *flags = (uint8_t)e->kind;
+  const uint64_t number = e->kind == MERGE_FOLDED ? e->folded : e->moves;
+  *flags = (uint8_t)(e->kind | (e->ttl_time || e->expired ? ENTRY_TTL_TIME : 0) | (number ? ENTRY_NUMBER : 0) |
+                     (e->saw_steps ? ENTRY_SAW_STEPS : 0));
+  if (*flags & ENTRY_TTL_TIME) p += varint64_put(p, e->ttl_time);
+  if (number) p += varint64_put(p, zigzag(number));
   if (e->kind == MERGE_NO_VERSION) return p;
   put_u64(p, e->time);
   p += 8;
@@ -70,7 +79,8 @@ int merge_record_encode(const struct merge_record *r, const struct merge_entry *
   const int rc = buf_reserve(out, most);
   if (rc) return rc;
   uint8_t *p = out->data + out->len;
-  *p++ = (uint8_t)(RECORD_FORMAT | (r->sums_n ? HAS_SUMS : 0) | (r->deadline_time ? HAS_DEADLINE : 0));
+  *p++ = (uint8_t)((r->extended ? EXTENDED_FORMAT : RECORD_FORMAT) | (r->sums_n ? HAS_SUMS : 0) |
+                   (r->deadline_time ? HAS_DEADLINE : 0));
   p += varint64_put(p, r->entries_n);
   for (uint32_t i = 0; i < r->entries_n; i++)
     p = put_entry(p, &r->entries[i], &r->entries[i] == omit || r->entries[i].omitted);
@@ -79,6 +89,10 @@ int merge_record_encode(const struct merge_record *r, const struct merge_entry *
   if (r->deadline_time) {
     put_u64(p, r->deadline_time);
     p += 8 + varint64_put(p + 8, r->deadline_ms);
+  }
+  if (r->deadline_time && r->extended) {
+    p += varint64_put(p, r->set_after);
+    p += varint64_put(p, r->expired_time);
   }
   out->len = (size_t)(p - out->data);
   return DW_OK;
@@ -108,15 +122,33 @@ static bool take_time(struct slice *in, uint64_t *time) {
   return take_fixed(in, time) && *time <= HYBRID_TIME_MAX;
 }
 
-static bool take_entry(struct slice *in, struct merge_entry *e) {
+static bool take_short_time(struct slice *in, uint64_t *time) {
+  return take_varint(in, time) && *time <= HYBRID_TIME_MAX;
+}
+
+static bool take_extension(struct slice *in, uint8_t flags, struct merge_entry *e) {
+  uint64_t number = 0;
+  if (e->kind == MERGE_NO_VERSION ? flags & (ENTRY_NUMBER | ENTRY_SAW_STEPS)
+                                  : e->kind == MERGE_TOMBSTONE && flags & ENTRY_TTL_TIME)
+    return false;
+  if (flags & ENTRY_TTL_TIME && !take_short_time(in, &e->ttl_time)) return false;
+  if (flags & ENTRY_NUMBER && !take_varint(in, &number)) return false;
+  *(e->kind == MERGE_FOLDED ? &e->folded : &e->moves) = unzigzag(number);
+  e->expired = e->kind == MERGE_NO_VERSION && flags & ENTRY_TTL_TIME;
+  e->saw_steps = flags & ENTRY_SAW_STEPS;
+  return true;
+}
+
+static bool take_entry(struct slice *in, bool extended, struct merge_entry *e) {
   uint8_t flags;
   struct slice value;
   *e = (struct merge_entry){0};
   if (!take_origin(in, &e->origin) || !take_varint(in, &e->lsn) || !take_byte(in, &flags)) return false;
   e->kind = (enum merge_version_kind)(flags & ENTRY_KIND);
+  if (flags & ENTRY_EXTENDED && !(extended && take_extension(in, flags, e))) return false;
+  flags &= (uint8_t)~ENTRY_EXTENDED;
   if (e->kind != MERGE_NO_VERSION && !take_time(in, &e->time)) return false;
   if (!holds_value(e->kind)) return flags <= ENTRY_KIND;
-  if (flags & ~(ENTRY_KIND | ENTRY_OMITTED | ENTRY_EXPIRES | ENTRY_TYPED)) return false;
   if (flags & ENTRY_EXPIRES && !take_varint(in, &e->deadline_ms)) return false;
   if (flags & ENTRY_TYPED && !take_byte(in, &e->type)) return false;
   e->omitted = flags & ENTRY_OMITTED;
@@ -150,7 +182,7 @@ static int take_entries(struct slice *in, struct merge_record *r) {
   if (rc) return rc;
   for (; r->entries_n < n; r->entries_n++) {
     struct merge_entry *e = &r->entries[r->entries_n];
-    if (!take_entry(in, e) || (r->entries_n && merge_origin_compare(e[-1].origin, e->origin) >= 0))
+    if (!take_entry(in, r->extended, e) || (r->entries_n && merge_origin_compare(e[-1].origin, e->origin) >= 0))
       return damaged("versions");
     omitted += e->omitted;
   }
@@ -169,17 +201,26 @@ static int take_sums(struct slice *in, struct merge_record *r) {
   return DW_OK;
 }
 
+bool merge_record_is_extended(const void *bytes, size_t n) {
+  return n && (*(const uint8_t *)bytes & ~(HAS_SUMS | HAS_DEADLINE)) == EXTENDED_FORMAT;
+}
+
 int merge_record_decode(struct merge_record *r, const void *bytes, size_t n) {
   struct slice in = {bytes, n};
   uint8_t first;
   merge_record_clear(r);
   if (!take_byte(&in, &first)) return DW_OK;
-  if ((first & ~(HAS_SUMS | HAS_DEADLINE)) != RECORD_FORMAT)
+  r->extended = merge_record_is_extended(bytes, n);
+  if (!r->extended && (first & ~(HAS_SUMS | HAS_DEADLINE)) != RECORD_FORMAT)
     return dw_fail(DW_UNSUPPORTED, "a merge record has the unknown format 0x%02x; upgrade this node", first);
   int rc = take_entries(&in, r);
   if (rc == DW_OK && first & HAS_SUMS) rc = take_sums(&in, r);
   if (rc == DW_OK && first & HAS_DEADLINE &&
       !(take_time(&in, &r->deadline_time) && r->deadline_time && take_varint(&in, &r->deadline_ms)))
+    rc = damaged("expiry time");
+  if (rc == DW_OK && first & HAS_DEADLINE && r->extended &&
+      !(take_short_time(&in, &r->set_after) && take_varint(&in, &r->expired_time) &&
+        r->expired_time <= r->deadline_time))
     rc = damaged("expiry time");
   if (rc == DW_OK && in.n) rc = damaged("last bytes");
   if (rc) merge_record_clear(r);

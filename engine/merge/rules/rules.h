@@ -13,7 +13,8 @@ enum merge_rule_kind {
   MERGE_SET = 4,  /* for the record of one member */
   MERGE_HASH = 5, /* for the record of one field */
   MERGE_BOUNDED = 6,
-  MERGE_SCRIPT = 7
+  MERGE_SCRIPT = 7,
+  MERGE_ZSET = 8 /* for the record of one member, whose value is its stored score */
 };
 
 struct merge_rule {
@@ -26,6 +27,11 @@ static inline enum merge_rule_kind merge_rule_family(enum merge_rule_kind kind) 
   return kind == MERGE_PREFER || kind == MERGE_HOME || kind == MERGE_SCRIPT ? MERGE_LWW : kind;
 }
 
+/* A key with such a rule has a record for each element, and one for its expiry time. */
+static inline bool merge_rule_has_elements(enum merge_rule_kind kind) {
+  return kind == MERGE_SET || kind == MERGE_HASH || kind == MERGE_ZSET;
+}
+
 /* A local write may not move a counter further from 0 than this. The margin keeps the sum within 64 bits when up to 15
  * clusters write concurrently. */
 #define MERGE_COUNTER_MAX ((int64_t)1 << 58)
@@ -34,17 +40,22 @@ static inline enum merge_rule_kind merge_rule_family(enum merge_rule_kind kind) 
 
 struct merge_writer {
   struct merge_origin origin;
-  dw_lsn lsn;      /* of the commit. One commit may update a record several times */
-  uint64_t time;   /* from hybrid_clock_next. An update raises it above the times in the record */
-  uint64_t now_ms; /* decides whether a counter has expired */
+  dw_lsn lsn;            /* of the commit. One commit may update a record several times */
+  uint64_t time;         /* from hybrid_clock_next. An update raises it above the times in the record */
+  uint64_t now_ms;       /* decides whether a counter has expired */
+  uint64_t dropped_time; /* the greatest deadline_time of any extended record that was dropped */
 };
 
 enum merge_update_kind {
-  MERGE_PUT,          /* uses type, value and deadline_ms. SET on a counter cancels the increments that it has seen */
-  MERGE_DELETE,       /* DEL, HDEL, SREM and FLUSHDB */
-  MERGE_EXPIRE,       /* the sweep's delete. Unlike MERGE_DELETE, it never wins over a concurrent write */
-  MERGE_ADD,          /* uses delta and deadline_ms (the key's expiry time after the write); counter and bounded only */
-  MERGE_SET_DEADLINE, /* EXPIRE or PERSIST on a counter, which keeps its increments. Other rules use MERGE_PUT */
+  MERGE_PUT,    /* uses type, value and deadline_ms. SET on a counter cancels the increments that it has seen */
+  MERGE_DELETE, /* DEL, HDEL, SREM and FLUSHDB */
+  MERGE_EXPIRE, /* the sweep's delete. Unlike MERGE_DELETE, it never wins over a concurrent write */
+  MERGE_ADD,    /* uses delta or a member's new `value`, and deadline_ms (the key's expiry time after the write) */
+  MERGE_SET_DEADLINE, /* EXPIRE or PERSIST. Only an extended record accepts it for a key that is not a counter */
+  /* Only for an extended record: */
+  MERGE_MARK_EXPIRED, /* like MERGE_EXPIRE, but a concurrent MERGE_SET_DEADLINE undoes it. Uses ttl_time for an element
+                       */
+  MERGE_CREATE,       /* a new collection does not inherit the expiry time of an earlier one */
 };
 
 struct merge_update {
@@ -54,6 +65,8 @@ struct merge_update {
   size_t vlen;
   uint64_t deadline_ms;
   int64_t delta;
+  uint64_t ttl_time; /* the deadline_time of the collection */
+  uint64_t moves;    /* for MERGE_PUT and MERGE_DELETE in an extended record; see merge_entry */
 };
 
 /* Applies a local write. These errors have a message for the user and leave the record unchanged:
@@ -68,12 +81,15 @@ int merge_update(struct merge_record *, const struct merge_rule *, const struct 
  * to it by other means reaches the others. */
 int merge_touch(struct merge_record *, const struct merge_writer *);
 
+/* Undoes the expiry of an element in `joined`, with the values of `local`. Call merge_touch if it returns true. */
+bool merge_revive(struct merge_record *joined, const struct merge_record *local);
+
 /* Drops all versions and cancels all sums, without a write. */
 void merge_cancel_all(struct merge_record *);
 
 /* ---- the visible value ----------------------------------------------------------------------------- */
 
-#define MERGE_NUMBER_BYTES 21u
+#define MERGE_NUMBER_BYTES 24u
 
 struct merge_visible {
   bool exists; /* true also if the expiry time has passed */
@@ -97,6 +113,11 @@ const struct merge_entry *merge_next_new_loser(const struct merge_record *before
 /* Returns true if the record has concurrent versions that differ, counting tombstones. */
 bool merge_has_conflict(const struct merge_record *, const struct merge_rule *);
 
+/* Returns the amount of a counter's or a field's steps that `joined` has lost, although `local` showed them: because a
+ * cluster that had missed a longer TTL has started the counter again, or because a field now holds text. */
+int64_t merge_new_lost_steps(const struct merge_record *local, const struct merge_record *incoming,
+                             const struct merge_record *joined, const struct merge_rule *);
+
 /* Returns true if the record keeps its meaning under a rule of another family. That holds for a deleted key, and for an
  * integer without increments or conflicts that becomes a counter or stops being one. */
 bool merge_survives_change(const struct merge_record *, const struct merge_rule *from, const struct merge_rule *to);
@@ -111,15 +132,16 @@ typedef bool (*merge_retired_fn)(void *arg, struct merge_origin);
  * the losing versions, and the entries of retired origins that no longer affect the value. The visible value stays the
  * same. It keeps the conflicts of `script`, which the resolver still needs. Returns true if the record has changed. */
 bool merge_prune(struct merge_record *, const struct merge_rule *, merge_retired_fn, void *arg);
-/* Removes from a stable record the versions that have lost, and the sums of a deleted stock. Returns true if it has,
- * and the caller must then call merge_touch. The others cannot be left to do the same: one of them may have dropped the
- * winning tombstone, or may still have a loser when a later write no longer names it. */
+/* Removes from a stable record the versions that have lost, and the sums of a deleted stock or an expired key. Returns
+ * true if it has, and the caller must then call merge_touch. The others cannot be left to do the same: one of them may
+ * have dropped the winning tombstone, or may still have a loser when a later write no longer names it. */
 bool merge_drop_obsolete(struct merge_record *, const struct merge_rule *);
 /* Returns true, until merge_touch is called, if a stable record waits for a resolver that may never see its conflict:
  * the resolver's cluster may have dropped the tombstone before the value arrived. */
 bool merge_should_resend(const struct merge_record *, const struct merge_rule *);
 /* Returns true if a stable record may be deleted, because it shows no value and holds no shares. */
 bool merge_can_drop(const struct merge_record *, const struct merge_rule *);
+bool merge_may_fold(const struct merge_record *, const struct merge_rule *); /* whatever its origins are */
 /* Moves the sums of retired origins to the writer, so that merge_prune can drop them later. This is a local write that
  * must be replicated; it keeps the visible value. Two folds of one record must never be concurrent, so call it only
  * when all earlier origins of this cluster are retired, and for `counter` in only one cluster (such as the one with the
@@ -127,9 +149,11 @@ bool merge_can_drop(const struct merge_record *, const struct merge_rule *);
  * DW_NOT_FOUND if there is nothing to fold. */
 int merge_fold(struct merge_record *, const struct merge_rule *, const struct merge_writer *, merge_retired_fn,
                void *arg, char text[MERGE_NUMBER_BYTES]);
-/* Returns a counter's folded base if it loses in `joined`, the join of `local` and `incoming`, to a SET or DEL that has
- * not seen all of its steps. Such a value belongs in the conflict log. Otherwise returns NULL. */
+/* Returns a folded base if it loses in `joined`, the join of `local` and `incoming`, to a SET or DEL that has
+ * not seen all of its steps. Such a value belongs in the conflict log. Otherwise returns NULL. An extended record
+ * keeps those steps if the SET or DEL has seen none. */
 const struct merge_entry *merge_new_lost_fold(const struct merge_record *local, const struct merge_record *incoming,
-                                              const struct merge_record *joined, merge_retired_fn, void *arg);
+                                              const struct merge_record *joined, const struct merge_rule *,
+                                              merge_retired_fn, void *arg);
 
 #endif

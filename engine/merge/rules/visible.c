@@ -1,16 +1,16 @@
 /* What a merge record shows. See rules.h. */
+#include <math.h>
+
+#include "engine/collections/zset.h"
 #include "engine/merge/rules/sums.h"
 #include "engine/txn/counter.h"
-
-static bool holds_value(const struct merge_entry *e) {
-  return e && (e->kind == MERGE_VALUE || e->kind == MERGE_FOLDED);
-}
 
 static bool beats(const struct merge_entry *a, const struct merge_entry *b, const struct merge_rule *rule) {
   /* A fold only restates the base value that a concurrent SET or DEL replaces. */
   if ((a->kind == MERGE_FOLDED) != (b->kind == MERGE_FOLDED)) return b->kind == MERGE_FOLDED;
   const bool preferred = a->origin.cluster == rule->cluster;
   if (rule->kind == MERGE_PREFER && preferred != (b->origin.cluster == rule->cluster)) return preferred;
+  if (a->moves != b->moves) return a->moves > b->moves;
   if (a->time != b->time) return a->time > b->time;
   return merge_origin_compare(a->origin, b->origin) > 0;
 }
@@ -26,33 +26,78 @@ const struct merge_entry *merge_winner(const struct merge_record *r, const struc
 
 int64_t merge_base(const struct merge_entry *e) {
   int64_t base;
-  const bool text = holds_value(e) && e->type == VALUE_BYTES && e->vlen;
+  const bool text = merge_entry_has_value(e) && e->type == VALUE_BYTES && e->vlen;
   return text && counter_parse((const char *)e->value, e->vlen, &base) ? base : 0;
 }
 
-int64_t merge_number(const struct merge_record *r, const struct merge_rule *rule) {
-  uint64_t number = (uint64_t)merge_base(merge_winner(r, rule));
-  for (uint32_t i = 0; i < r->sums_n; i++)
-    if (r->sums[i].account != MERGE_ACCOUNT_REQUESTS) number += sum_amount(&r->sums[i]);
-  return (int64_t)number;
+uint64_t amount_of_version(const struct merge_rule *rule, const struct merge_entry *e) {
+  if (rule->kind != MERGE_ZSET) return (uint64_t)merge_base(e);
+  return merge_entry_has_value(e) ? bits_of_score(zset_score_of((struct slice){e->value, e->vlen})) : 0;
 }
 
-static bool has_increments(const struct merge_record *r) {
+size_t amount_format(const struct merge_rule *rule, uint64_t amount, char text[MERGE_NUMBER_BYTES]) {
+  if (rule->kind != MERGE_ZSET) return counter_format((int64_t)amount, text);
+  zset_score_put(isnan(score_of_bits(amount)) ? 0 : score_of_bits(amount), (uint8_t *)text);
+  return ZSET_SCORE_BYTES;
+}
+
+const struct merge_entry *merge_kept_fold(const struct merge_record *r) {
+  const struct merge_entry *fold = NULL;
+  bool has_lost = false;
+  for (uint32_t i = 0; r->extended && i < r->entries_n; i++) {
+    const struct merge_entry *e = &r->entries[i];
+    if (e->saw_steps) return NULL;
+    if (e->folded) fold = e;
+    has_lost |= e->kind == MERGE_VALUE || e->kind == MERGE_TOMBSTONE;
+  }
+  return has_lost ? fold : NULL;
+}
+
+/* All clusters add in the same order, so they round a score in the same way. */
+int64_t merge_number(const struct merge_record *r, const struct merge_rule *rule) {
+  const struct merge_entry *fold = merge_kept_fold(r);
+  uint64_t number = amount_add(rule, amount_of_version(rule, merge_winner(r, rule)), fold ? fold->folded : 0);
+  uint64_t rounding = 0;
+  for (uint32_t i = 0; i < r->sums_n; i++) {
+    uint64_t *part = r->sums[i].account == MERGE_ACCOUNT_REQUESTS ? &rounding : &number;
+    *part = amount_add(rule, *part, amount_of_sum(rule, &r->sums[i]));
+  }
+  return (int64_t)(rule->kind == MERGE_ZSET ? amount_add(rule, number, rounding) : number);
+}
+
+bool merge_has_steps(const struct merge_record *r) {
   for (uint32_t i = 0; i < r->sums_n; i++)
     if (sum_counts(&r->sums[i]) && r->sums[i].account != MERGE_ACCOUNT_REQUESTS) return true;
-  return false;
+  return merge_kept_fold(r) != NULL;
+}
+
+/* Such a field hides concurrent increments. */
+static bool is_text_field(const struct merge_rule *rule, const struct merge_entry *winner) {
+  return rule->kind == MERGE_HASH && merge_entry_has_value(winner) &&
+         !(winner->vlen && counter_parse((const char *)winner->value, winner->vlen, &(int64_t){0}));
+}
+
+static uint64_t visible_deadline(const struct merge_record *r, const struct merge_rule *rule,
+                                 const struct merge_entry *winner, bool is_computed) {
+  if (rule->kind == MERGE_BOUNDED || merge_rule_has_elements(rule->kind)) return 0;
+  if (merge_entry_has_value(winner) && winner->ttl_time) return winner->deadline_ms;
+  /* A value can be newer only if it was written under another rule. */
+  const bool is_outdated = winner && winner->time > r->deadline_time && (!r->extended || merge_entry_has_value(winner));
+  if (r->deadline_time && !is_outdated && (rule->kind == MERGE_COUNTER || is_computed)) return r->deadline_ms;
+  return winner ? winner->deadline_ms : 0;
 }
 
 void merge_visible(const struct merge_record *r, const struct merge_rule *rule, struct merge_visible *v) {
   const struct merge_entry *winner = merge_winner(r, rule);
   *v = (struct merge_visible){0};
-  if (has_increments(r)) {
+  if (merge_record_has_expired(r) && !(winner && (winner->kind == MERGE_VALUE || winner->ttl_time))) return;
+  if (merge_has_steps(r) && !is_text_field(rule, winner)) {
     const int64_t number = merge_number(r, rule);
     /* DEL cannot cancel the sums of a stock, because they also say who may sell. It hides the key while it is 0. */
     if (rule->kind == MERGE_BOUNDED && number == 0 && winner && winner->kind == MERGE_TOMBSTONE) return;
     v->value = (const uint8_t *)v->text;
-    v->vlen = counter_format(number, v->text);
-  } else if (holds_value(winner)) {
+    v->vlen = amount_format(rule, (uint64_t)number, v->text);
+  } else if (merge_entry_has_value(winner)) {
     v->type = winner->type;
     v->value = winner->vlen ? winner->value : (const uint8_t *)v->text;
     v->vlen = winner->vlen;
@@ -61,12 +106,7 @@ void merge_visible(const struct merge_record *r, const struct merge_rule *rule, 
     return;
   }
   v->exists = true;
-  if (rule->kind == MERGE_BOUNDED) return;
-  /* A version can be newer only if it was written under another rule. */
-  const bool has_own_deadline = r->deadline_time && !(winner && winner->time > r->deadline_time);
-  v->deadline_ms = has_own_deadline && (rule->kind == MERGE_COUNTER || !v->source) ? r->deadline_ms
-                   : winner                                                        ? winner->deadline_ms
-                                                                                   : 0;
+  v->deadline_ms = visible_deadline(r, rule, winner, !v->source);
 }
 
 static bool same_value(const struct merge_entry *a, const struct merge_entry *b) {
@@ -74,7 +114,7 @@ static bool same_value(const struct merge_entry *a, const struct merge_entry *b)
 }
 
 bool merge_is_loser(const struct merge_entry *e, const struct merge_entry *winner) {
-  return e != winner && e->kind == MERGE_VALUE && !(holds_value(winner) && same_value(e, winner));
+  return e != winner && e->kind == MERGE_VALUE && !(merge_entry_has_value(winner) && same_value(e, winner));
 }
 
 const struct merge_entry *merge_next_new_loser(const struct merge_record *before, const struct merge_record *after,
@@ -94,9 +134,39 @@ bool merge_has_conflict(const struct merge_record *r, const struct merge_rule *r
   const struct merge_entry *winner = merge_winner(r, rule);
   for (uint32_t i = 0; i < r->entries_n; i++) {
     const struct merge_entry *e = &r->entries[i];
-    if (merge_is_loser(e, winner) || (e->kind == MERGE_TOMBSTONE && holds_value(winner))) return true;
+    if (merge_is_loser(e, winner) || (e->kind == MERGE_TOMBSTONE && merge_entry_has_value(winner))) return true;
   }
   return false;
+}
+
+static int64_t hidden_steps(const struct merge_record *r, const struct merge_rule *rule) {
+  return is_text_field(rule, merge_winner(r, rule)) ? merge_number(r, rule) : 0;
+}
+
+static bool has_new_version(const struct merge_record *r, const struct merge_record *known) {
+  for (uint32_t i = 0; i < r->entries_n; i++) {
+    const struct merge_entry *e = &r->entries[i], *had = merge_record_find(known, e->origin);
+    if (e->kind != MERGE_NO_VERSION && (!had || had->lsn < e->lsn)) return true;
+  }
+  return false;
+}
+
+int64_t merge_new_lost_steps(const struct merge_record *local, const struct merge_record *incoming,
+                             const struct merge_record *joined, const struct merge_rule *rule) {
+  uint64_t amount = 0;
+  if (!joined->extended || !joined->sums_n) return 0;
+  if (hidden_steps(joined, rule))
+    return (int64_t)((uint64_t)hidden_steps(joined, rule) - (uint64_t)hidden_steps(local, rule));
+  if (rule->kind != MERGE_COUNTER || !merge_record_outlasts(local, incoming->expired_time) ||
+      has_new_version(incoming, local))
+    return 0;
+  for (uint32_t i = 0, j = 0; i < local->sums_n; i++) {
+    const struct merge_sum *before = &local->sums[i];
+    while (merge_sum_compare(&joined->sums[j], before) < 0) j++;
+    if (before->account == MERGE_ACCOUNT_COUNTER && before->first_lsn == joined->sums[j].first_lsn)
+      amount += joined->sums[j].reset_total - before->reset_total;
+  }
+  return (int64_t)amount;
 }
 
 static bool takes_any_integer(const struct merge_rule *rule) {
@@ -109,6 +179,7 @@ bool merge_survives_change(const struct merge_record *r, const struct merge_rule
   merge_visible(r, from, &before);
   merge_visible(r, to, &after);
   if (!before.exists && !after.exists) return true;
+  if (merge_rule_family(from->kind) == merge_rule_family(to->kind) || before.type) return !before.type;
   if (!takes_any_integer(from) || !takes_any_integer(to) || !before.source || merge_has_conflict(r, from)) return false;
   return before.deadline_ms == after.deadline_ms && counter_parse((const char *)before.value, before.vlen, &number) &&
          number >= -MERGE_COUNTER_MAX && number <= MERGE_COUNTER_MAX;
@@ -129,14 +200,15 @@ static bool saw_folded_steps(const struct merge_record *writer, const struct mer
 }
 
 const struct merge_entry *merge_new_lost_fold(const struct merge_record *local, const struct merge_record *incoming,
-                                              const struct merge_record *joined, merge_retired_fn retired, void *arg) {
-  const struct merge_rule rule = {MERGE_COUNTER, 0};
+                                              const struct merge_record *joined, const struct merge_rule *rule,
+                                              merge_retired_fn retired, void *arg) {
   for (uint32_t i = 0; i < joined->entries_n; i++) {
     const struct merge_entry *e = &joined->entries[i];
-    if (e->kind != MERGE_FOLDED || merge_winner(joined, &rule)->kind == MERGE_FOLDED) continue;
+    if (e->kind != MERGE_FOLDED || merge_winner(joined, rule)->kind == MERGE_FOLDED) continue;
+    if (e == merge_kept_fold(joined) && e->folded == amount_of_version(rule, e)) continue;
     const struct merge_entry *old = merge_record_find(local, e->origin);
     const bool was_here = old && old->lsn == e->lsn;
-    if (was_here && old != merge_winner(local, &rule)) continue;
+    if (was_here && old != merge_winner(local, rule)) continue;
     if (!saw_folded_steps(was_here ? incoming : local, was_here ? local : incoming, retired, arg)) return e;
   }
   return NULL;

@@ -89,10 +89,16 @@ static void print_rule(const struct record *r) {
 
 static void print_status(const struct record *r) {
   record_print_text(r, "cluster: ", "name");
+  if (record_bytes(r, "incarnation").size) record_print_text(r, "\nincarnation: ", "incarnation");
+  if (record_number(r, "replaced")) fputs(" (the other clusters know another one by this name)", stdout);
   printf("\nother clusters: %llu\nrules: %llu\nlinked prefixes: %llu", (ull)record_number(r, "clusters"),
          (ull)record_number(r, "rules"), (ull)record_number(r, "linked_prefixes"));
   if (record_number(r, "pending_prefixes"))
     printf(" (%llu are still being prepared)", (ull)record_number(r, "pending_prefixes"));
+  if (record_number(r, "unlinked_prefixes"))
+    printf("\nunlinked prefixes: %llu", (ull)record_number(r, "unlinked_prefixes"));
+  if (record_number(r, "older_clusters"))
+    printf("\nclusters without the feature extended-merge: %llu", (ull)record_number(r, "older_clusters"));
   printf("\nconflicts: %llu in the log (%s), %llu in total\n", (ull)record_number(r, "conflicts"),
          words_bytes((double)record_number(r, "conflict_bytes")).text, (ull)record_number(r, "conflicts_total"));
 }
@@ -131,7 +137,7 @@ cli_table cli_merge = {
   {"merge", "set", "NODE PREFIX RULE", 3, 3, set_rule, CLI_ACTS | CLI_DIALS,
    "set how concurrent writes are merged",
    "Sets the rule for the linked keys that begin with PREFIX. RULE is lww, prefer:CLUSTER, home:CLUSTER, counter, set, "
-   "hash, bounded or script:CLUSTER. Set the same rules in all clusters. To move a home, set the new rule only in the "
+   "hash, zset, bounded or script:CLUSTER. Set the same rules in all clusters. To move a home, set the new rule only in the "
    "current home." TO_PRIMARY,
    FLAGS(SWITCH("--force", flag.force, "move a home whose cluster is lost, or name a home that is not linked yet. "
                 "Writes that only the old home has may then conflict"),
@@ -148,12 +154,27 @@ cli_table cli_merge = {
    "stock. Stop CLUSTER first, and run this command in only one cluster. It cannot be undone." TO_PRIMARY,
    FLAGS(SWITCH("--force", flag.force, "accept that stock is sold again if only CLUSTER knew of its sale")),
    .data = WORDS("DW.MERGE", "FORGET")},
+  {"merge", "replace", "NODE CLUSTER INCARNATION", 3, 3, cli_forward, CLI_ACTS | CLI_DIALS,
+   "declare which cluster has a name",
+   "Makes all linked clusters accept this incarnation of CLUSTER, and refuse every other one. Run it in one of the other "
+   "clusters. merge status shows a cluster's incarnation, and link replace does this for you." TO_PRIMARY, NO_FLAGS,
+   .data = WORDS("DW.MERGE", "REPLACE")},
+  {"merge", "unlink", "NODE PREFIX", 2, 2, forward_with_force, CLI_ACTS | CLI_DIALS, "stop sharing a prefix",
+   "Makes the keys that begin with PREFIX plain keys again, which accept every command. Remove this cluster's links for "
+   "them first. The cluster then refuses such links until merge relink. Use '' for all keys." TO_PRIMARY,
+   FLAGS(SWITCH("--force", flag.force, "accept that this cluster and the others can each sell all bounded stock")),
+   .data = WORDS("DW.MERGE", "UNLINK")},
+  {"merge", "relink", "NODE PREFIX", 2, 2, forward_with_force, CLI_ACTS | CLI_DIALS,
+   "allow links for an unlinked prefix again",
+   "Undoes merge unlink. Once a link includes the keys again, they count as new writes." TO_PRIMARY,
+   FLAGS(SWITCH("--force", flag.force, "accept that increments count twice if another cluster still has them")),
+   .data = WORDS("DW.MERGE", "RELINK")},
   {"merge", "list", "NODE", 1, 1, records_report, CLI_ACTS | CLI_DIALS, "list the merge rules",
    "Lists each rule with its prefix and version.", FLAGS(AS_JSON),
    REPORT(print_rule, "no rules; all linked keys use lww", .request = WORDS("DW.MERGE", "LIST"))},
   {"merge", "status", "NODE", 1, 1, records_report, CLI_ACTS | CLI_DIALS,
    "show the cluster's name and its conflict totals",
-   "Shows the cluster's name, the numbers of rules, linked prefixes and other clusters, and the size of the conflict "
+   "Shows the cluster's name and incarnation, the numbers of rules, linked prefixes and other clusters, and the size of the conflict "
    "log.", FLAGS(AS_JSON), REPORT(print_status, .request = WORDS("DW.MERGE", "STATUS"))},
   {"merge", "shares", "NODE KEY", 2, 2, shares, CLI_ACTS | CLI_DIALS, "show each cluster's share of a stock",
    "Shows how much of a key with the rule bounded each cluster may sell. NODE's cluster comes first.",

@@ -600,7 +600,12 @@ dw_merge_status = Struct(
     conflict_bytes=U64,
     conflicts_total=U64,
     recovering=U64,
-    reserved=Array(U64, 7),
+    incarnation=U64,
+    replaced=U64,
+    restored_rights=U64,
+    older_clusters=U64,
+    unlinked_prefixes=U64,
+    reserved=Array(U64, 2),
 )
 dw_conflict = Struct(
     records.Conflict,
@@ -617,6 +622,7 @@ dw_conflict = Struct(
     cluster=TEXT,
     winner=TEXT,
     winner_deleted=INT,
+    is_description=INT,
 )
 dw_share = Struct(
     records.Share,
@@ -933,6 +939,9 @@ dw_member_set = Function("dw_member_set", INT, ADDRESS, TEXT, TEXT, TEXT, Pointe
 dw_cluster_set = Function("dw_cluster_set", INT, ADDRESS, TEXT, TEXT, Pointer(dw_member_options))
 dw_merge_set_name = Function("dw_merge_set_name", INT, ADDRESS, TEXT)
 dw_merge_forget = Function("dw_merge_forget", INT, ADDRESS, TEXT, U32)
+dw_merge_replace = Function("dw_merge_replace", INT, ADDRESS, TEXT, U64)
+dw_merge_unlink = Function("dw_merge_unlink", INT, ADDRESS, DATA, U32)
+dw_merge_relink = Function("dw_merge_relink", INT, ADDRESS, DATA, U32)
 dw_merge_set_rule = Function("dw_merge_set_rule", INT, ADDRESS, DATA, TEXT, U32)
 dw_merge_rules = Function("dw_merge_rules", INT, ADDRESS, Callback(INT, ADDRESS, Pointer(dw_merge_rule)), ADDRESS)
 dw_merge_get_status = Function("dw_merge_get_status", INT, ADDRESS, Output(dw_merge_status))

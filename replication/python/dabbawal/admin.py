@@ -222,6 +222,15 @@ class Administration(Node):
     def merge_forget(self, name: Data, *, force: bool = False) -> None:
         self._change(_c.dw_merge_forget, name, constants.MERGE_FORCE if force else 0)
 
+    def merge_replace(self, name: Data, incarnation: int) -> None:
+        self._change(_c.dw_merge_replace, name, incarnation)
+
+    def merge_unlink(self, prefix: Data, *, force: bool = False) -> None:
+        self._change(_c.dw_merge_unlink, prefix, constants.MERGE_FORCE if force else 0)
+
+    def merge_relink(self, prefix: Data, *, force: bool = False) -> None:
+        self._change(_c.dw_merge_relink, prefix, constants.MERGE_FORCE if force else 0)
+
     def merge_set_rule(self, prefix: Data, rule: Data, *, force: bool = False, dry_run: bool = False) -> None:
         flags = (constants.MERGE_FORCE if force else 0) | (constants.MERGE_DRY_RUN if dry_run else 0)
         self._change(_c.dw_merge_set_rule, prefix, rule, flags)

@@ -467,6 +467,11 @@ class MergeStatus:
     conflict_bytes: int
     conflicts_total: int
     recovering: int
+    incarnation: int
+    replaced: int
+    restored_rights: int
+    older_clusters: int
+    unlinked_prefixes: int
 
 
 @dataclass(frozen=True)
@@ -486,6 +491,7 @@ class Conflict:
     cluster: str
     winner: str
     winner_deleted: int
+    is_description: int
 
 
 @dataclass(frozen=True)

@@ -19,6 +19,10 @@ const struct field_spec merge_fields[] = {
      "Losing values that this cluster has ever logged."},
     {FIELD(dw_merge_status, recovering), METRIC_GAUGE, "link_recovering",
      "1 if the cluster may have lost writes, and has not caught up with all linked clusters."},
+    {FIELD(dw_merge_status, replaced), METRIC_GAUGE, "link_replaced",
+     "1 if the linked clusters know another cluster by this one's name."},
+    {FIELD(dw_merge_status, older_clusters), METRIC_GAUGE, "link_older_clusters",
+     "Clusters that share linked keys and lack the feature extended-merge, which may include this one."},
     {0}};
 
 /* @rows multi_primary.links[] */

@@ -104,9 +104,14 @@ static void connect_link(struct linked_link *l) {
 
 /* Older releases send no time. Half of the seeds do the same, so that the merge rules still meet wrong clocks. */
 static void drop_time(struct linked_link *l, struct buf *message) {
+  struct buf without = {0};
   struct link_message m;
   MUST(l->from, link_message_decode(message->data, message->len, &m));
-  if (m.time.ms) message->len -= sizeof m.time;
+  if (!m.time.ms) return;
+  m.time = (struct linked_time){0};
+  MUST(l->from, link_message_encode(&m, &without));
+  buf_free(message);
+  *message = without;
 }
 
 static void run_source(struct linked_link *l) {

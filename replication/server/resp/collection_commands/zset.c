@@ -1,6 +1,7 @@
 /* Sorted set commands that name their members, and the pops. */
 #include <math.h>
 
+#include "engine/conditional/write_trigger.h"
 #include "replication/server/resp/collection_commands/pop.h"
 #include "replication/server/resp/collection_commands/zset_walk.h"
 
@@ -42,7 +43,7 @@ static int add_members(struct key_command *e, const struct cmd *cmd, const struc
                        struct collection *c) {
   long long added = 0, changed = 0;
   double score = 0;
-  bool accepted = false;
+  bool accepted = false, stored = false;
   for (size_t i = o->first; i < cmd->argc; i += 2) {
     struct map_entry entry;
     int rc = map_find(c, cmd_arg(cmd, i + 1), &entry);
@@ -54,12 +55,15 @@ static int add_members(struct key_command *e, const struct cmd *cmd, const struc
     if (isnan(score)) return resp_error(e->reply, "ERR resulting score is not a number (NaN)");
     if (entry.found && ((o->gt && score <= old) || (o->lt && score >= old))) continue;
     accepted = true;
-    if (entry.found && score == old) continue;
+    const bool is_same = entry.found && score == old;
+    /* The addition must be logged to win over a concurrent removal in a linked cluster. */
+    if (is_same && !(e->log && write_view_has_element_trigger(e->log, c->key.data, c->key.n))) continue;
     added += !entry.found;
-    changed++;
+    changed += !is_same;
+    stored = true;
     if ((rc = zset_store(c, &entry, score))) return rc;
   }
-  const int rc = changed ? key_save(e, c, o->incr ? DID_ZINCR : DID_ZADD) : DW_OK;
+  const int rc = stored ? key_save(e, c, o->incr ? DID_ZINCR : DID_ZADD) : DW_OK;
   if (rc) return rc;
   if (!o->incr) return resp_int(e->reply, o->ch ? changed : added);
   return accepted ? resp_double(e->reply, e->proto, score) : resp_nil(e->reply, e->proto);

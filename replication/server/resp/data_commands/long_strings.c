@@ -60,7 +60,9 @@ int string_set_expiry(struct key_command *e, struct slice key, struct slice stor
   if (rc) return rc;
   if (e->type == VALUE_SPLIT) return key_set_collection_expiry(e, key, deadline_ms);
   e->splits = should_split(e, key, stored.n);
+  e->only_ttl = true;
   rc = key_put_modified(e, key.data, key.n, stored.data, stored.n, deadline_ms);
+  e->only_ttl = false;
   e->splits = false;
   return rc;
 }

@@ -48,6 +48,7 @@ struct key_command {
   bool needs_log_order;   /* at a point: the job has failed because it must run in log order */
   struct shared_collection *shared; /* what merged commands have added and not yet saved (collection_context.c) */
   struct counter_deltas *sums;      /* in log order: what key_put_incremented has recorded */
+  bool only_ttl;                    /* the next put changes only the expiry time */
   bool derives_number;              /* see EXT_DERIVED */
   long long keys_walked;            /* how many keys the job's KEYS, SCAN, DBSIZE and RANDOMKEY have examined */
   struct waiter *waiter;            /* NULL: the command may not wait for keys (blocking/key_block.h) */

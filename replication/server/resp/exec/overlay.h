@@ -19,6 +19,7 @@ struct overlay_entry {
   int64_t delta; /* with is_increment: the sum of the increments */
   unsigned db;
   bool is_increment; /* only increments have changed the value */
+  bool only_ttl;     /* only its expiry time has changed; not kept in the overlay */
   bool splits;       /* it is to be stored in pieces (data_commands/long_strings.h) */
   /* overlay.c's */
   uint32_t flushes; /* of its database, before it */

@@ -18,7 +18,7 @@ static int require(struct admin_call *call, unsigned rights, const dw_conflict *
 }
 
 static void add_conflict(struct buf *out, enum resp_proto proto, const dw_conflict *c, size_t value_max) {
-  resp_map(out, proto, c->has_field ? 13 : 12);
+  resp_map(out, proto, c->has_field ? 14 : 13);
   map_add_number(out, "id", c->id);
   map_add_number(out, "time_ms", c->time_ms);
   map_add_number(out, "db", c->database);
@@ -32,6 +32,7 @@ static void add_conflict(struct buf *out, enum resp_proto proto, const dw_confli
   map_add_text(out, "winner", c->winner);
   map_add_number(out, "winner_ms", c->winner_ms);
   map_add_number(out, "winner_deleted", c->winner_deleted != 0);
+  map_add_number(out, "is_description", c->is_description != 0);
 }
 
 static int parse_positive(const struct admin_call *call, size_t i, const char *what, uint64_t *out) {

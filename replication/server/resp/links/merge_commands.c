@@ -1,4 +1,8 @@
 /* DW.MERGE manages the cluster's name and merge rules. DW.SHARES and DW.RESOLVER serve `bounded` and `script`. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "dabbawal_merge.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/links/lua_resolver.h"
@@ -34,10 +38,35 @@ static int remove_rule(struct admin_call *call) {
   return dw_merge_set_rule(call->e, call->cmd.argv[2], call->cmd.argl[2], "none", 0);
 }
 
+/* For a subcommand with one argument. */
+static int parse_force(const struct admin_call *call, unsigned *flags) {
+  *flags = call->cmd.argc == 4 && cmd_is(&call->cmd, 3, "FORCE") ? DW_MERGE_FORCE : 0;
+  return call->cmd.argc > 3 && !*flags ? dw_fail(DW_INVALID, "syntax error") : DW_OK;
+}
+
 static int forget_cluster(struct admin_call *call) {
-  const bool force = call->cmd.argc == 4 && cmd_is(&call->cmd, 3, "FORCE");
-  if (call->cmd.argc > 3 && !force) return dw_fail(DW_INVALID, "syntax error");
-  return dw_merge_forget(call->e, text(call, 2), force ? DW_MERGE_FORCE : 0);
+  unsigned flags;
+  const int rc = parse_force(call, &flags);
+  return rc ? rc : dw_merge_forget(call->e, text(call, 2), flags);
+}
+
+static int replace_cluster(struct admin_call *call) {
+  const char *digits = text(call, 3);
+  if (strlen(digits) != 16 || strspn(digits, "0123456789abcdefABCDEF") != 16)
+    return dw_fail(DW_INVALID, "an incarnation has 16 hexadecimal digits; `dabbawal merge status` shows it");
+  return dw_merge_replace(call->e, text(call, 2), strtoull(digits, NULL, 16));
+}
+
+static int unlink_prefix(struct admin_call *call) {
+  unsigned flags;
+  const int rc = parse_force(call, &flags);
+  return rc ? rc : dw_merge_unlink(call->e, call->cmd.argv[2], call->cmd.argl[2], flags);
+}
+
+static int relink_prefix(struct admin_call *call) {
+  unsigned flags;
+  const int rc = parse_force(call, &flags);
+  return rc ? rc : dw_merge_relink(call->e, call->cmd.argv[2], call->cmd.argl[2], flags);
 }
 
 static int add_rule(void *arg, const dw_merge_rule *rule) {
@@ -59,7 +88,9 @@ static int show_status(struct admin_call *call) {
   dw_merge_status s;
   const int rc = dw_merge_get_status(call->e, &s);
   if (rc) return rc;
-  resp_map(&call->reply, call->proto, 8);
+  char incarnation[17];
+  snprintf(incarnation, sizeof incarnation, "%016" PRIx64, s.incarnation);
+  resp_map(&call->reply, call->proto, 14);
   map_add_text(&call->reply, "name", s.name);
   map_add_number(&call->reply, "rules", s.rules);
   map_add_number(&call->reply, "linked_prefixes", s.linked_prefixes);
@@ -68,6 +99,12 @@ static int show_status(struct admin_call *call) {
   map_add_number(&call->reply, "conflicts", s.conflicts);
   map_add_number(&call->reply, "conflict_bytes", s.conflict_bytes);
   map_add_number(&call->reply, "conflicts_total", s.conflicts_total);
+  map_add_text(&call->reply, "incarnation", incarnation);
+  map_add_number(&call->reply, "recovering", s.recovering);
+  map_add_number(&call->reply, "replaced", s.replaced);
+  map_add_number(&call->reply, "restored_rights", s.restored_rights);
+  map_add_number(&call->reply, "older_clusters", s.older_clusters);
+  map_add_number(&call->reply, "unlinked_prefixes", s.unlinked_prefixes);
   return DW_OK;
 }
 
@@ -75,6 +112,9 @@ ADMIN_COMMAND(name_command) = {.run = set_name, .audited_args = 1, SETTING};
 ADMIN_COMMAND(set_command) = {.run = set_rule, .audited_args = 4, SETTING};
 ADMIN_COMMAND(remove_command) = {.run = remove_rule, .audited_args = 1, SETTING};
 ADMIN_COMMAND(forget_command) = {.run = forget_cluster, .audited_args = 2, SETTING};
+ADMIN_COMMAND(replace_command) = {.run = replace_cluster, .audited_args = 2, SETTING};
+ADMIN_COMMAND(unlink_command) = {.run = unlink_prefix, .audited_args = 2, SETTING};
+ADMIN_COMMAND(relink_command) = {.run = relink_prefix, .audited_args = 2, SETTING};
 ADMIN_COMMAND(rules_command) = {.run = list_rules, REPORT};
 ADMIN_COMMAND(status_command) = {.run = show_status, REPORT};
 
@@ -118,11 +158,14 @@ ADMIN_COMMAND(list_command) = {.run = list_scripts, REPORT};
 /* clang-format off */
 static const struct subcommand merge_subs[] = {
     {"name", 3, ADMIN_CHANGE, name_command, "<name>", "Names this cluster, before it is linked. Send it to the primary.", 0},
-    {"set", -4, ADMIN_CHANGE, set_command, "<prefix> <rule> [FORCE] [DRYRUN]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded or script:CLUSTER. Only the current home can move a home, and a home must be a known cluster, unless FORCE is given. DRYRUN only checks the change. Send it to the primary.", 0},
+    {"set", -4, ADMIN_CHANGE, set_command, "<prefix> <rule> [FORCE] [DRYRUN]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, zset, bounded or script:CLUSTER. Only the current home can move a home, and a home must be a known cluster, unless FORCE is given. DRYRUN only checks the change. Send it to the primary.", 0},
     {"remove", 3, ADMIN_CHANGE, remove_command, "<prefix>", "Removes the rule for exactly this prefix. Send it to the primary.", 0},
     {"forget", -3, ADMIN_CHANGE, forget_command, "<cluster> [FORCE]", "Takes another cluster out for good. This cluster inherits its `bounded` shares, which needs FORCE because it can oversell. Send it to the primary of one cluster.", 0},
+    {"replace", 4, ADMIN_CHANGE, replace_command, "<cluster> <incarnation>", "Declares which incarnation is the cluster with this name. All clusters then refuse the others. Send it to the primary of one other cluster.", 0},
+    {"unlink", -3, ADMIN_CHANGE, unlink_command, "<prefix> [FORCE]", "Stops sharing the keys with this prefix, which then accept every command. `bounded` stock needs FORCE. Send it to the primary.", 0},
+    {"relink", -3, ADMIN_CHANGE, relink_command, "<prefix> [FORCE]", "Allows links for an unlinked prefix again. Rules that add up increments need FORCE. Send it to the primary.", 0},
     {"list", 2, PERM_MONITOR, rules_command, "", "Returns each rule's prefix, text and version.", 0},
-    {"status", 2, PERM_MONITOR, status_command, "", "Returns the cluster's name, the numbers of rules, linked prefixes and other clusters, and the size of the conflict log.", 0},
+    {"status", 2, PERM_MONITOR, status_command, "", "Returns the cluster's name and incarnation, whether it is recovering or replaced, the numbers of rules, prefixes and other clusters, and the size of the conflict log.", 0},
 };
 
 static const struct subcommand subs[] = {

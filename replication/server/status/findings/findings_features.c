@@ -79,6 +79,10 @@ void findings_of_links(struct findings *all, const cJSON *status, const char *se
   struct finding *f =
       findings_add(all, "link-recovery", FINDING_WARNING, field_id(status, "node_id"),
                    "This cluster may have lost writes, so it can refuse sales of stock and writes to its home keys");
+  if (field_number(field_object(status, "multi_primary"), "replaced") > 0)
+    sentences_add(f->advice,
+                  "The linked clusters know another cluster by its name. Stop this one if it is a copy or was "
+                  "replaced, and otherwise run `dabbawal link replace`");
   sentences_add(f->advice, "Let it exchange changes with every linked cluster, or forget one that is gone for good");
   COMMANDS_ADD(&f->commands, all->options, "link", "list", self);
 }

@@ -1,0 +1,147 @@
+/* Finds out whether all clusters that share a key can decode extended records (state.h).
+ *
+ * A cluster announces its support in its progress, once all of its nodes have it. The source of a one-way link gets no
+ * progress from the puller, so it takes these rows from HELLO. An older release passes none of them on, but then it
+ * lacks the support itself. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/format/features.h"
+#include "engine/merge/state.h"
+#include "engine/residency/linked_copies.h"
+
+bool merge_is_upgraded(const struct merge_state *s, uint64_t cluster) {
+  EACH_ROW(r, &s->progress, ROW_UPGRADED) {
+    if (r->holder == cluster) return true;
+  }
+  return false;
+}
+
+/* Returns true if the row says that another cluster shares its prefix. */
+static bool is_sharer(const struct merge_state *s, const struct merge_row *r) {
+  return (r->kind == ROW_PULLER || (r->kind == ROW_SEEN && !r->number)) && r->holder != s->cluster &&
+         !merge_is_forgotten(s, r->holder);
+}
+
+/* Sets *any if some other cluster shares the keys. */
+static uint64_t find_older(const struct merge_state *s, struct slice prefix, bool is_key, bool *any) {
+  for (size_t i = 0; i < s->progress.count; i++) {
+    const struct merge_row *r = &s->progress.at[i];
+    if (!is_sharer(s, r) || !(is_key ? slice_begins : prefixes_overlap)(prefix, row_prefix(r))) continue;
+    *any = true;
+    if (!merge_is_upgraded(s, r->holder)) return r->holder;
+  }
+  return 0;
+}
+
+uint64_t merge_count_older(const struct merge_state *s) {
+  uint64_t count = s->any_linked && !merge_is_upgraded(s, s->cluster);
+  for (size_t i = 0; i < s->progress.count; i++) {
+    const struct merge_row *r = &s->progress.at[i], *first = s->progress.at;
+    if (!is_sharer(s, r) || merge_is_upgraded(s, r->holder)) continue;
+    while (first->holder != r->holder || !is_sharer(s, first)) first++;
+    count += first == r;
+  }
+  return count;
+}
+
+bool merge_may_extend(const struct merge *m, struct slice key) {
+  bool any = false;
+  return merge_is_upgraded(&m->state, m->state.cluster) && !find_older(&m->state, key, true, &any) && any &&
+         features_check(m->engine, BLOCK_FEATURE_EXTENDED_MERGE) == DW_OK;
+}
+
+int merge_check_support(const struct merge_state *s, struct slice prefix, bool is_key, const char *what) {
+  const uint64_t older = find_older(s, prefix, is_key, &(bool){false});
+  if (!older) return DW_OK;
+  return dw_fail(DW_UNSUPPORTED,
+                 "nothing was written: %s needs the feature 'extended-merge', which the linked cluster %s lacks. "
+                 "Upgrade all of its nodes, or forget it if it is gone",
+                 what, merge_cluster_name(s, older).text);
+}
+
+/* ---- this cluster ---------------------------------------------------------------------------------- */
+
+static struct merge_row puller_row(const char *name, struct slice prefix) {
+  struct merge_row row = merge_row_of(ROW_PULLER, prefix);
+  snprintf(row.name, sizeof row.name, "%.*s", (int)sizeof row.name - 1, name);
+  row.holder = merge_cluster_id(row.name, strlen(row.name));
+  return row;
+}
+
+static int add_copy(void *pullers, dw_copy *copy) {
+  const struct merge_row row = puller_row(copy->name, (struct slice){(const uint8_t *)copy->prefix, copy->prefix_len});
+  return merge_name_valid(row.name) ? merge_rows_add(pullers, &row) : DW_OK;
+}
+
+bool merge_find_support(dw_engine *e, const struct merge_state *s, struct merge_rows *pullers) {
+  pullers->count = 0;
+  return s->any_linked && !merge_is_upgraded(s, s->cluster) &&
+         features_check(e, BLOCK_FEATURE_EXTENDED_MERGE) == DW_OK && linked_copies_visit(e, add_copy, pullers) == DW_OK;
+}
+
+static int raise_all(struct merge_state *s, const struct merge_rows *rows, bool *changed) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < rows->count; i++) rc = merge_rows_raise(&s->progress, &rows->at[i], changed);
+  return rc;
+}
+
+int merge_announce_support(struct merge *m, const struct merge_rows *pullers) {
+  const struct merge_row own = {.kind = ROW_UPGRADED, .holder = m->state.cluster};
+  bool changed;
+  m->trigger->loaded = false;
+  const int rc = raise_all(&m->state, pullers, &changed);
+  return rc ? rc : merge_rows_raise(&m->state.progress, &own, &changed);
+}
+
+/* ---- pullers --------------------------------------------------------------------------------------- */
+
+static int decide_pullers(void *rows, struct write_view *v, dw_batch *out) {
+  struct merge *m;
+  bool changed = false;
+  int rc = merge_begin(v, &m);
+  if (rc) return rc;
+  m->trigger->loaded = false;
+  rc = raise_all(&m->state, rows, &changed);
+  return rc || !changed ? rc : merge_save_progress(m, out);
+}
+
+static void free_rows(void *rows, int rc, dw_lsn lsn) {
+  (void)rc, (void)lsn;
+  merge_rows_free(rows);
+  free(rows);
+}
+
+/* Once this cluster has extended records, a new puller with an older release must not switch them off. Its link stops
+ * at the first one. */
+static int add_if_new(dw_engine *e, struct merge_state *s, const struct merge_row *r, struct merge_rows *news) {
+  const bool comes_too_late =
+      r->kind == ROW_PULLER && !merge_is_upgraded(s, r->holder) && engine_features(e) & BLOCK_FEATURE_EXTENDED_MERGE;
+  bool is_new = false;
+  if (r->holder == s->cluster || comes_too_late || merge_has_left(s, r->holder, row_prefix(r))) return DW_OK;
+  const int rc = merge_rows_raise(&s->progress, r, &is_new);
+  return rc || !is_new ? rc : merge_rows_add(news, r);
+}
+
+void merge_note_puller(dw_engine *e, const struct merge_filter *hello, struct merge_prefixes p) {
+  struct merge_state s = {0};
+  struct merge_rows *news = calloc(1, sizeof *news);
+  if (!news) return;
+  int rc = merge_state_read_applied(e, &s);
+  EACH_ROW(r, &hello->rows, ROW_UPGRADED) {
+    if (rc == DW_OK) rc = add_if_new(e, &s, r, news);
+  }
+  EACH_ROW(r, &hello->rows, ROW_PULLER) {
+    if (rc == DW_OK && r->name[0] && merge_prefixes_match(p, row_prefix(r))) rc = add_if_new(e, &s, r, news);
+  }
+  EACH_ROW(r, &hello->rows, ROW_NAME) {
+    for (size_t i = 0; rc == DW_OK && r->number && r->name[0] && i < p.count; i++) {
+      const struct merge_row row = puller_row(r->name, slice_of_bytes(p.at[i]));
+      rc = add_if_new(e, &s, &row, news);
+    }
+  }
+  merge_state_free(&s);
+  if (rc || !news->count ||
+      conditional_write_first(e, &(struct conditional_write){decide_pullers, news}, free_rows, news))
+    free_rows(news, rc, 0);
+}
