@@ -136,7 +136,8 @@ uint64_t merge_write_ms(struct write_view *);
  * unless the prefixes were linked in a history that this cluster has lost. It is then the first LSN that may differ. */
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes, dw_lsn first_lost_lsn);
 /* Returns DW_CONFLICT if this cluster has forgotten the source of a link, or knows another cluster by its name. Call it
- * first in each write of the link. */
+ * first in each write of the link, without `out`, because a worker needs an empty batch. Call it again after the
+ * records and before the progress, to record the incarnation. */
 struct merge_source {
   struct merge_origin_bytes origin;
   uint64_t incarnation; /* 0 for an older release */

@@ -112,6 +112,7 @@ int merge_check_source(struct write_view *v, dw_batch *out, const struct merge_s
   if (!source->incarnation || (known && known->origin.id == source->incarnation)) return DW_OK;
   if (known && (!source->succeeds || source->has_restored_rights || was_replaced(s, known, source->incarnation)))
     return refuse(s, known, source);
+  if (!out) return DW_OK;
   m->trigger->loaded = false;
   rc = known ? merge_declare_incarnation(m, v, cluster, source->incarnation, &changed)
              : raise_own(m, (struct merge_origin){cluster, source->incarnation}, REPLACEMENT - 1 - merge_write_ms(v),

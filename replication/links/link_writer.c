@@ -217,6 +217,7 @@ static int merge_batch(struct write *write, struct write_view *v, dw_batch *out)
   if (rc == DW_OK) rc = erasure_arrival_begin(&arrival);
   if (rc == DW_OK && !moves) rc = merge_entries(write, v, out);
   if (rc == DW_OK) rc = erasure_arrival_end(&arrival);
+  if (rc == DW_OK) rc = merge_check_source(v, out, &write->writer->source);
   for (size_t i = 0; rc == DW_OK && i < write->erasures.len / sizeof(dw_bytes); i++)
     rc = erasure_arrival_import(&arrival, ((const dw_bytes *)(void *)write->erasures.data)[i]);
   if (rc || write->partly || !b->progress.len) return rc;
@@ -235,7 +236,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
       stored.sequence > w->accepted || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
   w->accepted = write->place.sequence;
-  if ((rc = merge_check_source(v, out, &w->source)) || (rc = merge_check_families(v, w->families))) return rc;
+  if ((rc = merge_check_source(v, NULL, &w->source)) || (rc = merge_check_families(v, w->families))) return rc;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);

@@ -1,0 +1,113 @@
+"""Tests linked hashes and sorted sets, and collections with a home.   usage: data_types_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan tsan coverage
+
+import random
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from linked import apart, await_replies, conflicts, deliver, exchange, link, link_both_ways, links, pull, set_up
+from nodes import dabbawal
+from redis_data import contents
+from scenes import play, says
+
+
+def increments_of_fields_and_scores_add_up(a, b):
+    link(a, b)
+    a.pipeline("HSET cart tea 10 note 1", "ZADD board 100 asha 1 kept 1 removed 1 contested")
+    with apart(a, b):
+        for node in (a, b):
+            node.pipeline("HINCRBY cart tea 2", "HINCRBY cart new -1", "ZINCRBY board 0.5 asha", "ZADD board INCR 3 ravi")
+        a.pipeline("ZADD board 1 kept", "ZADD board 2 contested", "HINCRBY cart note 4")
+        b.pipeline("ZREM board kept removed", "ZADD board 3 contested", "HSET cart note text")
+    await_replies((a, b), ["HMGET cart tea new note", "ZMSCORE board asha ravi kept removed"], [["14", "-2", "text"], ["101", "6", "1", None]])
+    lost = {conflict["field"]: conflict for conflict in conflicts(a)}
+    assert lost["note"]["is_description"] and {lost["contested"]["value"], a.call("ZSCORE", "board", "contested")} == {"2", "3"}, lost
+    dabbawal("conflicts", "restore", a.resp, lost["contested"]["id"])
+    await_replies((a, b), ["ZSCORE board contested"], [lost["contested"]["value"]])
+
+
+def all_clusters_round_a_score_alike(a, b):
+    draw = random.Random(1)
+    link(a, b)
+    for _ in range(3):
+        with apart(a, b):
+            for node in (a, b):
+                node.pipeline(*[("ZINCRBY", "board", draw.choice((0.1, -99.9, 100, 1e-9, 1e15)), draw.randrange(20)) for _ in range(200)])
+        assert a.call("ZRANGE", "board", 0, -1, "WITHSCORES") == b.call("ZRANGE", "board", 0, -1, "WITHSCORES")
+    a.call("ZINCRBY", "board", "inf", 1)
+    await_replies((a, b), ["ZSCORE board 1"], ["inf"])
+    assert not conflicts(a)
+
+
+def random_command(draw):
+    def some():
+        return [draw.choice((draw.randrange(300), "x" * 300 + str(draw.randrange(9)))) for _ in range(draw.choice((1, 3, 90)))]
+
+    def pairs():
+        return [word for member in some() for word in (draw.randrange(50), member)]
+
+    h, li, s, z, x = (f"own:{kind}{draw.randrange(2)}" for kind in "hlszx")
+    key = draw.choice((h, li, s, z, x))
+    other = key[:-1] + str(draw.randrange(2))
+    return draw.choice((
+        ("HSET", h, *pairs()[::-1]), ("HDEL", h, *some()), ("HINCRBYFLOAT", h, "sum", 0.1), ("RPUSH", li, *some()), ("LPOP", li, draw.randrange(40)),
+        ("LREM", li, 0, 7), ("LTRIM", li, 2, -3), ("LMOVE", li, "own:l0", "LEFT", "RIGHT"), ("SADD", s, *some()), ("SPOP", s, 9),
+        ("SUNIONSTORE", s, "own:s0", "own:s1"), ("ZADD", z, *pairs()), ("ZPOPMIN", z, 5), ("ZREMRANGEBYSCORE", z, 5, 20),
+        ("XADD", x, "*", "f", *some()[:1]), ("XADD", x, "MAXLEN", 20, "*", "f", "v"), ("XGROUP", "CREATE", x, "g", 0, "MKSTREAM"),
+        ("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", x, ">"),
+        draw.choice((("DEL", key), ("RENAME", key, other), ("COPY", key, other, "REPLACE"), ("EXPIRE", key, 9999), ("PERSIST", key)))))
+
+
+def assert_same(home, *others):
+    deliver(home, *others)
+    assert all(contents(other.resp) == contents(home.resp) for other in others)
+
+
+def a_home_holds_every_type(a, b, c):
+    """The changes reach c through b, which is stopped for a while and so merges many at once."""
+    draw = random.Random(2)
+    link(b, a, c)
+    with a.connect() as client:
+        for round_ in range(6):
+            if round_ % 2:
+                b.call("DW.LINK", "PAUSE", "n1")
+            for _ in range(40):
+                commands = [random_command(draw) for _ in range(draw.choice((1, 1, 4)))]
+                for command in commands if len(commands) == 1 else [("MULTI",), *commands, ("EXEC",)]:
+                    client.ask(*command)
+            b.call("DW.LINK", "RESUME", "n1")
+            assert_same(a, b, c)
+    says(c.ask("RPUSH", "own:l0", 1), "NOTHOME")
+    says(dabbawal("merge", "set", a.resp, "own", "lww", code=1), "cannot merge it")
+    assert links(c)["n2"]["snapshots"] == 1
+
+
+def large_collections_are_copied_in_parts(a, b, c):
+    set_up(a, b, c)
+    a.pipeline(("RPUSH", "own:list", *range(20_000)), ("SADD", "own:set", *range(10_000)), "SET own:between 1")
+    link_both_ways(a, b)
+    pull(c, b)
+    a.pipeline("COPY own:list own:copy", "RENAME own:set own:renamed", "LPOP own:copy", "SADD own:renamed new")
+    assert_same(a, b, c)
+    received = links(b)["n1"]["received_bytes"]
+    a.call("RPUSH", "own:list", "one more")
+    deliver(a, b)
+    assert links(b)["n1"]["received_bytes"] - received < 20_000
+
+
+def after_a_forced_move_the_whole_collection_of_the_new_home_wins(a, b):
+    link(a, b)
+    a.pipeline(("RPUSH", "own:both", *range(100)), "RPUSH own:old 1")
+    with apart(a, b):
+        dabbawal("merge", "set", b.resp, "own", "home:n2", "--force")
+        b.call("RPUSH", "own:both", "new")
+        a.pipeline("LPOP own:both 30", "RPUSH own:old 2")
+    await_replies((a, b), ["LLEN own:both", "LINDEX own:both -1", "LRANGE own:old 0 -1"], [101, "new", ["1", "2"]])
+    assert [conflict["value"] for conflict in conflicts(a)] == ["a list with 70 elements"]
+    b.call("LPOP", "own:both")
+    exchange(a, b)
+    assert a.call("LINDEX", "own:both", 0) == "1"
+
+
+play(increments_of_fields_and_scores_add_up, all_clusters_round_a_score_alike, a_home_holds_every_type, large_collections_are_copied_in_parts,
+     after_a_forced_move_the_whole_collection_of_the_new_home_wins)

@@ -1,0 +1,76 @@
+"""Helpers for the tests of linked clusters."""
+
+import contextlib
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+from markers import deliver, pull, start_named
+from processes import await_, eventually
+
+RULES = {"count": "counter", "cart": "hash", "tags": "set", "board": "zset", "own": "home:n1", "stock": "bounded"}
+
+
+def fields(reply):
+    return dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def merge_status(node):
+    return fields(node.call("DW.MERGE", "STATUS"))
+
+
+def links(node):
+    return {link["name"]: link for link in map(fields, node.call("DW.LINK", "LIST"))}
+
+
+def conflicts(node):
+    return [fields(conflict) for conflict in node.call("DW.CONFLICTS", "LIST")]
+
+
+def await_stop(node, name, reason):
+    eventually(f"the link {name} to stop", lambda: links(node)[name], lambda link: link["state"] == "stopped" and reason in link["error"])
+
+
+def set_up(*nodes, rules=RULES):
+    start_named(*nodes)
+    for node in nodes:
+        node.pipeline(*[("DW.MERGE", "SET", prefix, rule) for prefix, rule in rules.items()])
+
+
+def link_both_ways(a, b):
+    pull(a, b)
+    pull(b, a)
+
+
+def await_support(*nodes):
+    def knows_all(status):
+        return status["clusters"] == len(nodes) - 1 and not status["older_clusters"]
+
+    await_("all clusters to know each other's support", lambda: all(knows_all(merge_status(node)) for node in nodes))
+
+
+def link(hub, *spokes, rules=RULES):
+    set_up(hub, *spokes, rules=rules)
+    for spoke in spokes:
+        link_both_ways(hub, spoke)
+    await_support(hub, *spokes)
+
+
+def exchange(a, b):
+    """Returns once each has the other's writes, and the answers to its own."""
+    for source, puller in ((a, b), (b, a), (a, b)):
+        deliver(source, puller)
+
+
+@contextlib.contextmanager
+def apart(a, b):
+    exchange(a, b)
+    for action in ("PAUSE", "RESUME"):
+        a.call("DW.LINK", action, b.name)
+        b.call("DW.LINK", action, a.name)
+        if action == "PAUSE":
+            yield
+    exchange(a, b)
+
+
+def await_replies(nodes, commands, expected):
+    eventually("the merged keys", lambda: [node.pipeline(*commands) for node in nodes], lambda replies: replies == [expected] * len(nodes))
