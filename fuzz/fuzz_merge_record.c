@@ -20,13 +20,16 @@ static bool retired(void *arg, struct merge_origin origin) {
   return origin.id == 2;
 }
 
-static void use(const struct merge_record *before, struct merge_record *r, const struct merge_rule *rule) {
+static void use(const struct merge_record *before, const struct merge_record *incoming, struct merge_record *r,
+                const struct merge_rule *rule) {
   const struct merge_writer writer = {.origin = {10, 1}, .lsn = UINT64_MAX, .time = 1, .now_ms = 1};
   const uint64_t clusters[] = {10, 11, 12};
   struct merge_visible visible;
   char text[MERGE_NUMBER_BYTES];
   merge_visible(r, rule, &visible);
   for (uint32_t at = 0; merge_next_new_loser(before, r, rule, &at);) CHECK(merge_has_conflict(r, rule));
+  merge_new_lost_steps(before, incoming, r, rule);
+  merge_revive(r, before);
   merge_update(r, rule, &writer, &(struct merge_update){.kind = MERGE_ADD, .delta = -1});
   if (rule->kind == MERGE_BOUNDED) {
     const int64_t total = stock_total(r);
@@ -45,12 +48,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   if (merge_record_decode(&a, data + 1, n) == DW_OK && merge_record_decode(&b, data + 1 + n, size - 1 - n) == DW_OK) {
     merge_record_attach(&a, "1", 1);
     merge_record_attach(&b, "2", 1);
-    for (unsigned kind = MERGE_LWW; kind <= MERGE_SCRIPT; kind++) {
+    for (unsigned kind = MERGE_LWW; kind <= MERGE_ZSET; kind++) {
       bool changed;
       CHECK(merge_join(&joined, &a, &b, NULL) == DW_OK);
       CHECK(merge_join(&again, &joined, &b, &changed) == DW_OK && !changed);
       if (kind == MERGE_LWW) check_round_trip(&joined);
-      use(&a, &joined, &(struct merge_rule){(enum merge_rule_kind)kind, 11});
+      use(&a, &b, &joined, &(struct merge_rule){(enum merge_rule_kind)kind, 11});
     }
   }
   merge_record_free(&a);

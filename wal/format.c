@@ -135,8 +135,8 @@ static const struct {
     /* @enabled-by extended-merge: The first write to a linked counter, or change or end of a linked key's TTL, once
      *   [all linked clusters support it](docs/operations/regions.md#upgrades). Also the first use of what earlier
      *   releases refuse on linked keys, the rule `zset`, and `merge unlink`.
-     * @block extended-merge: The block has the cluster's first [extended merge record](engine/merge/RECORDS.md), or
-     *   a setting that needs such records. */
+     * @block extended-merge: The block has the cluster's first [extended merge record](engine/merge/rules/README.md),
+     * or a setting that needs such records. */
     {BLOCK_FEATURE_EXTENDED_MERGE, "extended-merge"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)

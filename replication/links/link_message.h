@@ -1,4 +1,4 @@
-/* The messages between a link's puller and its source. Pure. engine/merge/README.md has the exchange.
+/* The messages between a link's puller and its source. Pure. PROTOCOL.md has the exchange.
  *
  *   message := type:u8 field*        a number is a u64, a position is six of them, a time is two or three,
  *                                    and bytes are length:u32 and the bytes

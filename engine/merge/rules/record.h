@@ -1,5 +1,5 @@
 /* The merge record of one linked key, hash field or set member: its version vector, its concurrent versions and its
- * counter sums. engine/merge/README.md describes the format.
+ * counter sums. README.md describes the format.
  *
  * Everything in this folder is pure: no I/O, no locks and no clocks. A record points into the bytes that it was decoded
  * from and the values that it was given, so these must outlive its use. Zero-initialize a record and reuse it; it

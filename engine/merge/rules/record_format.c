@@ -1,4 +1,4 @@
-/* The encoding of merge records. engine/merge/README.md has the grammar. */
+/* The encoding of merge records. README.md has the grammar. */
 #include "engine/collections/encoding.h"
 #include "engine/merge/rules/hybrid_clock.h"
 #include "engine/merge/rules/record.h"

@@ -26,6 +26,7 @@ struct site {
 static struct site sites[SITES], *const A = sites, *const B = sites + 1, *const C = sites + 2;
 static const uint64_t clusters[SITES] = {10, 11, 12};
 static struct merge_rule rule;
+static bool extended; /* all writes extend their records */
 static unsigned seed, losers_n;
 static uint64_t random_state;
 static char last_loser[32];
@@ -42,6 +43,10 @@ static void free_site(struct site *s) {
 
 static void free_sites(void) {
   for (unsigned i = 0; i < SITES; i++) free_site(&sites[i]);
+}
+
+static void use_first_format(void) {
+  extended = false;
 }
 
 /* A's clock is two hours ahead of C's. */
@@ -73,6 +78,7 @@ static int finish(struct site *s, int rc) {
 }
 
 static int update(struct site *s, struct merge_update u) {
+  s->record.extended |= extended;
   return finish(s, merge_update(&s->record, &rule, next_write(s), &u));
 }
 
@@ -329,7 +335,7 @@ END_TEST
 static bool loses_fold(const struct site *to, const struct site *from) {
   struct merge_record joined = {0};
   OK(merge_join(&joined, &to->record, &from->record, NULL));
-  const bool lost = merge_new_lost_fold(&to->record, &from->record, &joined, ended, NULL) != NULL;
+  const bool lost = merge_new_lost_fold(&to->record, &from->record, &joined, &rule, ended, NULL) != NULL;
   merge_record_free(&joined);
   return lost;
 }
@@ -346,6 +352,39 @@ START_TEST(a_fold_is_a_conflict_only_for_a_write_that_lacks_its_steps) {
   ck_assert(loses_fold(A, C) && loses_fold(C, A));
   pull(C, A);
   ck_assert(!loses_fold(C, B)); /* it is logged once */
+}
+END_TEST
+
+START_TEST(an_extended_fold_keeps_its_steps_unless_a_write_has_seen_them) {
+  extended = true;
+  begin(_i ? MERGE_HASH : MERGE_COUNTER);
+  OK(add(A, 1000));
+  pull(B, A);
+  A->writer.origin.id++;
+  OK(fold(A) | put(C, "5"));
+  ck_assert(!loses_fold(A, C));
+  pull(A, C);
+  prune(A);
+  ck_assert(!merge_drop_obsolete(&A->record, &rule));
+  ck_assert_str_eq(shown(A), "1005");
+  OK(put(B, "5"));
+  ALL_SHOW("5");
+}
+END_TEST
+
+START_TEST(an_expired_counter_is_dropped_only_after_its_steps_are_cancelled) {
+  extended = true;
+  begin(MERGE_COUNTER);
+  OK(add(A, 100) | update(A, (struct merge_update){.kind = MERGE_SET_DEADLINE, .deadline_ms = 1}));
+  OK(update(A, (struct merge_update){.kind = MERGE_MARK_EXPIRED}));
+  ck_assert(!merge_can_drop(&A->record, &rule) && merge_drop_obsolete(&A->record, &rule));
+  OK(finish(A, merge_touch(&A->record, next_write(A))));
+  exchange();
+  ck_assert(merge_can_drop(&B->record, &rule));
+  B->writer.dropped_time = B->record.deadline_time;
+  merge_record_clear(&B->record);
+  OK(add(B, 1));
+  ALL_SHOW("1");
 }
 END_TEST
 
@@ -377,13 +416,18 @@ END_TEST
 /* ---- properties ------------------------------------------------------------------------------------ */
 
 static void random_write(struct site *s) {
-  char text[8];
+  char text[8] = {0};
   const size_t n = (size_t)snprintf(text, sizeof text, "%u", below(50));
   const uint64_t deadline = below(4) ? 0 : (7 + below(3)) * HOUR_MS + 1;
   if (rule.kind == MERGE_BOUNDED && below(2))
     finish(s, below(2) ? rebalance(s) : stock_request(&s->record, next_write(s), below(20)));
   else
-    update(s, (struct merge_update){(enum merge_update_kind)below(5), 0, text, n, deadline, (int64_t)below(21) - 8});
+    update(s, (struct merge_update){
+                  .kind = (enum merge_update_kind)below(extended ? MERGE_CREATE + 1 : MERGE_SET_DEADLINE + 1),
+                  .value = text,
+                  .vlen = rule.kind == MERGE_ZSET ? sizeof text : n,
+                  .deadline_ms = deadline,
+                  .delta = (int64_t)below(21) - 8});
 }
 
 static void check_laws(const struct site *a, const struct site *b, const struct site *c) {
@@ -408,6 +452,7 @@ START_TEST(the_join_is_commutative_associative_and_idempotent) {
   for (seed = 1; seed <= 60; seed++) {
     struct site past[8] = {0};
     random_state = seed;
+    extended = _i == MERGE_ZSET || (seed % 2 && _i != MERGE_BOUNDED);
     begin((enum merge_rule_kind)_i);
     for (unsigned step = 0; step < 60; step++) {
       struct site *s = &sites[below(SITES)];
@@ -473,7 +518,8 @@ static void append_line(struct buf *text, const struct merge_entry *omit) {
 START_TEST(records_are_stored_as_in_the_golden_file) {
   struct buf text = {0}, file = {0};
   begin(MERGE_LWW);
-  OK(update(A, (struct merge_update){MERGE_PUT, VALUE_HASH, "value", 5, 1800000000000, 0}) | put(B, "lost") | del(C));
+  OK(update(A, (struct merge_update){.type = VALUE_HASH, .value = "value", .vlen = 5, .deadline_ms = 1800000000000}) |
+     put(B, "lost") | del(C));
   exchange();
   append_line(&text, NULL);
   append_line(&text, merge_winner(&A->record, &rule));
@@ -486,12 +532,21 @@ START_TEST(records_are_stored_as_in_the_golden_file) {
   begin(MERGE_BOUNDED);
   OK(add(A, 90) | rebalance(A) | finish(A, stock_request(&A->record, next_write(A), 50)));
   append_line(&text, NULL);
+  extended = true;
+  begin(MERGE_COUNTER);
+  OK(add(A, 300) | update(B, (struct merge_update){.value = "7", .vlen = 1, .moves = 2}) | put(C, "8"));
+  OK(update(C, (struct merge_update){.kind = MERGE_MARK_EXPIRED}));
+  pull(B, A);
+  A->writer.origin.id++;
+  OK(fold(A) | put(B, "9"));
+  exchange();
+  append_line(&text, NULL);
   if (getenv("DW_WRITE_GOLDEN"))
     OK(env_write_file_atomic(env_posix(), DW_GOLDEN_DIR, "merge-records", text.data, text.len));
   OK(env_read_file(env_posix(), DW_GOLDEN_DIR "/merge-records", 1u << 20, &file.data, &file.len));
   ck_assert_uint_eq(file.len, text.len);
   ck_assert_mem_eq(file.data, text.data, text.len);
-  ck_assert_int_eq(merge_record_decode(&A->record, "\2", 1), DW_UNSUPPORTED);
+  ck_assert_int_eq(merge_record_decode(&A->record, "\3", 1), DW_UNSUPPORTED);
   buf_free(&text), free(file.data);
 }
 END_TEST
@@ -527,7 +582,7 @@ int main(void) {
   Suite *s = suite_create("engine_merge_rules");
   TCase *t = tcase_create("rules");
   tcase_set_timeout(t, 120);
-  tcase_add_checked_fixture(t, NULL, free_sites);
+  tcase_add_checked_fixture(t, use_first_format, free_sites);
   tcase_add_test(t, causality_decides_before_time);
   tcase_add_test(t, a_cluster_follows_the_fastest_clock_until_it_is_corrected);
   tcase_add_loop_test(t, each_cluster_reports_a_loser_once, 0, 2);
@@ -542,8 +597,10 @@ int main(void) {
   tcase_add_test(t, a_stable_conflict_with_a_delete_is_sent_again_once);
   tcase_add_loop_test(t, folding_keeps_records_small_and_yields_to_a_concurrent_delete, 0, 2);
   tcase_add_test(t, a_fold_is_a_conflict_only_for_a_write_that_lacks_its_steps);
+  tcase_add_loop_test(t, an_extended_fold_keeps_its_steps_unless_a_write_has_seen_them, 0, 2);
+  tcase_add_test(t, an_expired_counter_is_dropped_only_after_its_steps_are_cancelled);
   tcase_add_test(t, stock_moves_in_the_background_and_on_request);
-  tcase_add_loop_test(t, the_join_is_commutative_associative_and_idempotent, MERGE_LWW, MERGE_SCRIPT + 1);
+  tcase_add_loop_test(t, the_join_is_commutative_associative_and_idempotent, MERGE_LWW, MERGE_ZSET + 1);
   tcase_add_loop_test(t, no_step_is_lost_or_doubled_and_no_stock_is_oversold, 0, 2);
   tcase_add_test(t, records_are_stored_as_in_the_golden_file);
   suite_add_tcase(s, t);
