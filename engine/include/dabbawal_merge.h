@@ -39,8 +39,9 @@ enum {
 DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
 
 /* Declares which incarnation (dw_merge_status) is the cluster with this name. Call it in one of the other clusters; the
- * links pass it on. All clusters then refuse every other incarnation of that name, whose unsent writes are lost.
- * Errors: DW_INVALID, and DW_NOT_FOUND for an unknown name. */
+ * links pass it on. All clusters then refuse every other incarnation of that name, whose unsent writes are lost. Call
+ * it also in an empty replacement, after naming it and before adding its links. That cluster then neither acts as a
+ * home nor sells stock until it has caught up. Errors: DW_INVALID, and DW_NOT_FOUND for an unknown name. */
 DW_API int dw_merge_replace(dw_engine *, const char *name, uint64_t incarnation);
 
 /* Stops sharing the keys that begin with the prefix. They stay, and accept every command again. This cluster then

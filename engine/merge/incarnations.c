@@ -6,7 +6,7 @@
  * names another one (recovery.c). */
 #include <inttypes.h>
 
-#include "engine/merge/state.h"
+#include "engine/merge/recovery.h"
 
 /* A row's number is below this for a first contact, where the earliest wins. It is above for a replacement, where the
  * latest wins. */
@@ -67,9 +67,10 @@ int merge_decide_replace(void *arg, struct write_view *v, dw_batch *out) {
   bool changed = false;
   int rc = merge_begin(v, &m);
   if (rc) return rc;
-  if (cluster == m->state.cluster)
-    return dw_fail(DW_INVALID, "the cluster %s cannot replace itself; send the command to one of the other clusters",
+  if (cluster == m->state.cluster && x->incarnation != m->state.recovery.incarnation)
+    return dw_fail(DW_INVALID, "this is another incarnation of %s; send the command to one of the other clusters",
                    x->name);
+  if (cluster == m->state.cluster) return recovery_await_first_link(m, out);
   if (merge_is_forgotten(&m->state, cluster)) return merge_refuse_forgotten(m->state.name, x->name);
   if (!merge_knew(&m->state.progress, cluster, UINT64_MAX))
     return dw_fail(DW_NOT_FOUND, "the cluster %s has never heard of a cluster named %s", m->state.name, x->name);

@@ -149,6 +149,7 @@ static bool is_awaited(const struct merge *m, uint64_t cluster, const struct sli
 }
 
 static uint64_t find_awaited(const struct merge *m, const struct slice *key) {
+  EACH_ROW(r, &m->state.progress, ROW_REBUILT) return EVERY_CLUSTER;
   EACH_ROW(r, &m->state.progress, ROW_SEEN) {
     if (!is_of_other_cluster(&m->state, r) || !covers(r, key)) continue;
     if (knows_another_incarnation(&m->state, r->holder, key ? *key : row_prefix(r)) || is_awaited(m, r->holder, key))
@@ -164,6 +165,11 @@ uint64_t recovery_awaited(const struct merge *m, struct slice key) {
 int recovery_check(const struct merge *m, struct slice key, const char *action) {
   const uint64_t awaited = recovery_awaited(m, key);
   if (!awaited) return DW_OK;
+  if (awaited == EVERY_CLUSTER)
+    return dw_fail(DW_CONFLICT,
+                   "nothing was done: this cluster replaces a lost one, so it cannot %s until its first link has "
+                   "caught up; see `dabbawal link list`",
+                   action);
   if (m->state.recovery.is_replaced)
     return dw_fail(
         DW_CONFLICT,
@@ -253,6 +259,16 @@ static bool had_earlier_life(const struct merge *m, const struct merge_rows *sen
   return false;
 }
 
+int recovery_await_first_link(struct merge *m, dw_batch *out) {
+  EACH_ROW(r, &m->state.progress, ROW_SEEN) {
+    if (is_of_other_cluster(&m->state, r)) return DW_OK;
+  }
+  int rc = put_owner(m, out, catching_up);
+  m->trigger->loaded = false;
+  if (rc == DW_OK) rc = merge_rows_raise(&m->state.progress, &(struct merge_row){.kind = ROW_REBUILT}, &(bool){false});
+  return rc ? rc : merge_save_progress(m, out);
+}
+
 int recovery_notice_earlier_life(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_rows *sent,
                                  bool *changed) {
   if (!had_earlier_life(m, sent)) return DW_OK;
@@ -270,6 +286,7 @@ int recovery_notice_earlier_life(struct merge *m, struct write_view *v, dw_batch
 
 int recovery_notice_progress(struct merge *m, const struct merge_rows *sent, uint64_t sender, bool *changed) {
   int rc = DW_OK;
+  *changed |= merge_rows_remove(&m->state.progress, ROW_REBUILT, 0, (struct slice){0});
   EACH_ROW(r, sent, ROW_SEEN) {
     if (rc || !m->state.recovery.is_catching_up || r->holder != sender || r->number) continue;
     struct merge_row heard = merge_row_of(ROW_HEARD, row_prefix(r));

@@ -16,7 +16,8 @@ void recovery_judge(dw_engine *, struct merge_state *);
 
 /* The rest is for decide functions. */
 
-/* Returns a cluster that this one must catch up with before it uses its rights to the key, or 0. */
+/* Returns a cluster that this one must catch up with before it uses its rights to the key, or 0. EVERY_CLUSTER stands
+ * for those that it has not heard of. */
 uint64_t recovery_awaited(const struct merge *, struct slice key);
 /* Returns DW_CONFLICT if there is one. `action` completes "it cannot" in the message. */
 int recovery_check(const struct merge *, struct slice key, const char *action);
@@ -30,6 +31,8 @@ int recovery_note_erased_stock(struct merge *, struct slice key, bool *changed);
 bool recovery_has_erased_stock(const struct merge_rows *progress, struct slice key);
 /* Returns true until the other clusters can cancel that stock. They must not purge their files before then. */
 bool recovery_holds_erasures(const struct merge_state *);
+/* Makes a cluster that knows no other one wait as if it had noticed an earlier life. */
+int recovery_await_first_link(struct merge *, dw_batch *out);
 /* Records which cluster has the rights, unless that is known. */
 int recovery_note_owner(struct merge *, dw_batch *out);
 /* Ends the recovery, or makes a write for the other clusters to confirm and sets *waiting. The caller saves the mark.

@@ -148,9 +148,9 @@ static int move_home(struct merge *m, struct write_view *v, const struct merge_r
  * no other one accepts any name. */
 static int check_home_is_known(const struct merge_state *s, const struct merge_row *row) {
   const uint64_t home = row->rule.cluster;
+  if (row->rule.kind == MERGE_HOME && merge_is_forgotten(s, home)) return merge_refuse_forgotten(s->name, row->name);
   if (row->rule.kind != MERGE_HOME || home == s->cluster ||
-      !merge_rows_match(&s->progress, ROW_NAME, (struct slice){0}) ||
-      (merge_knew(&s->progress, home, UINT64_MAX) && !merge_is_forgotten(s, home)))
+      !merge_rows_match(&s->progress, ROW_NAME, (struct slice){0}) || merge_knew(&s->progress, home, UINT64_MAX))
     return DW_OK;
   return dw_fail(DW_INVALID,
                  "the rule was not changed: the cluster %s knows no cluster named %s, so nobody could write these "

@@ -287,7 +287,13 @@ static bool take_renamed(const struct lost_collections *all, struct lost_collect
   return true;
 }
 
-int lost_collections_add(struct lost_collections *all, const struct change *c, uint64_t wall_ms, bool *renamed) {
+static bool counts_twice(const struct collection *m) {
+  return m->type == VALUE_LIST || m->type == VALUE_STREAM || m->operation == DID_HINCRBY ||
+         m->operation == DID_HINCRBYFLOAT || m->operation == DID_ZINCR;
+}
+
+int lost_collections_add(struct lost_collections *all, const struct change *c, uint64_t wall_ms, bool linked,
+                         bool *renamed) {
   const struct collection *m = &c->metadata;
   struct lost_collection *l;
   const int rc = find_or_create(all, (struct slice){c->op.key, c->op.klen}, &l);
@@ -303,7 +309,7 @@ int lost_collections_add(struct lost_collections *all, const struct change *c, u
     l->sets_expiry = true;
     return DW_OK;
   }
-  if (c->replaces && !c->whole && !take_renamed(all, l, c)) {
+  if (c->replaces ? !c->whole && !take_renamed(all, l, c) : linked && counts_twice(m)) {
     skip(l, c);
     return DW_OK;
   }

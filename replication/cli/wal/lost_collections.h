@@ -28,8 +28,10 @@ struct lost_collections {
 void lost_collections_free(struct lost_collections *);
 
 /* Adds a CHANGE_COLLECTION that was logged at wall_ms. Sets *renamed if it is a rename that can be repeated; the caller
- * then treats the old key as deleted. */
-int lost_collections_add(struct lost_collections *, const struct change *, uint64_t wall_ms, bool *renamed);
+ * then treats the old key as deleted. If its commit is `linked`, a change that would count twice is only listed,
+ * because a link may bring it back. */
+int lost_collections_add(struct lost_collections *, const struct change *, uint64_t wall_ms, bool linked,
+                         bool *renamed);
 /* Takes a CHANGE_COLLECTION that is not replayed, so that no sum includes it. If the new primary has made it too
  * (`is_done`), earlier changes of the same fields count as skipped, because they would undo it. */
 int lost_collection_leave_out(struct lost_collection *, const struct change *, bool is_done);

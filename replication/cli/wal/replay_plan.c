@@ -46,7 +46,7 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   x->ordinals = ordinal + 1;
   if (s->token && s->token->known) return note_skipped(x, ordinal, s);
   if (s->collection && !collection && !x->renamed) return DW_OK;
-  int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
+  int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, s->linked, &x->renamed)
            : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
                       : DW_OK;
   if (rc) return rc;

@@ -8,6 +8,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from linked import apart, await_replies, conflicts, deliver, exchange, link, link_both_ways, links, pull, set_up
 from nodes import dabbawal
 from redis_data import contents
+from replays import diverge
 from scenes import play, says
 
 
@@ -109,5 +110,18 @@ def after_a_forced_move_the_whole_collection_of_the_new_home_wins(a, b):
     assert a.call("LINDEX", "own:both", 0) == "1"
 
 
-play(increments_of_fields_and_scores_add_up, all_clusters_round_a_score_alike, a_home_holds_every_type, large_collections_are_copied_in_parts,
+def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):
+    def write(node):
+        node.pipeline("RPUSH own:jobs job", "HINCRBY cart tea 5", "ZINCRBY board 5 asha")
+        deliver(node, b)
+
+    link(a, b)
+    file = diverge(a.stop(), successor, write)
+    commands, expected = ["LLEN own:jobs", "HGET cart tea", "ZSCORE board asha"], [1, "5", "5"]
+    await_replies([successor], commands, expected)
+    says(dabbawal("diverged", "replay", file, "--to", successor.resp), "3 collections have changes that cannot be replayed")
+    assert successor.pipeline(*commands) == expected
+
+
+play(a_replay_does_not_repeat_what_a_link_has_brought_back, increments_of_fields_and_scores_add_up, all_clusters_round_a_score_alike, a_home_holds_every_type, large_collections_are_copied_in_parts,
      after_a_forced_move_the_whole_collection_of_the_new_home_wins)

@@ -53,6 +53,20 @@ def a_restore_from_before_the_link_does_not_count_its_stock_twice(a, b):
     assert b.call("GET", "stock") == "100"
 
 
+def an_empty_replacement_waits_before_its_first_link_connects(a, b):
+    link(a, b)
+    a.set("own", 500)
+    deliver(a, b)
+    b.stop()
+    shutil.rmtree(a.kill().dir)
+    set_up(a)
+    a.call("DW.MERGE", "REPLACE", "n1", merge_status(a)["incarnation"])
+    dabbawal("link", "add", a.resp, "n2", b.resp)
+    says(a.restart().ask("DECR", "own"), "until its first link has caught up")
+    b.start()
+    assert await_("the recovery", lambda: isinstance(left := a.ask("DECR", "own"), int) and left) == 499
+
+
 def a_trial_link_can_be_undone(live, trial):
     set_up(live, trial, rules={})
     live.set("visits", 1)
@@ -123,4 +137,4 @@ def a_mesh_sends_a_change_once_and_goes_around_a_broken_link(a, b, c):
 
 play(a_twin_has_no_rights_until_it_is_declared_the_replacement, a_restore_from_before_the_link_does_not_count_its_stock_twice, a_trial_link_can_be_undone,
      a_cluster_that_returns_deletes_nothing_elsewhere, a_restore_does_not_wait_for_a_cluster_that_has_unlinked_the_prefix,
-     a_mesh_sends_a_change_once_and_goes_around_a_broken_link)
+     an_empty_replacement_waits_before_its_first_link_connects, a_mesh_sends_a_change_once_and_goes_around_a_broken_link)

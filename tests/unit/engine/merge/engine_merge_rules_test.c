@@ -301,7 +301,8 @@ START_TEST(a_stable_conflict_with_a_delete_is_sent_again_once) {
     seen[i] =
         (struct merge_row){.kind = ROW_SEEN, .holder = clusters[1], .origin = sites[i].writer.origin, .number = 9};
   const struct merge_state state = {.settings = {&setting, 1, 1}, .cluster = clusters[1]};
-  struct stability at = {&state, &(struct merge_rows){seen, 2, 2}, B->writer.origin, {(const uint8_t *)"k", 1}, 0};
+  struct stability at = {&state, &(struct merge_rows){seen, 2, 2}, B->writer.origin, {(const uint8_t *)"k", 1}, 0,
+                         false};
   ck_assert_int_eq(stability_judge(&at, &B->record), GARBAGE_TOUCH);
   OK(finish(B, merge_touch(&B->record, next_write(B))));
   ck_assert_int_ne(stability_judge(&at, &B->record), GARBAGE_TOUCH);

@@ -975,7 +975,7 @@ static int decide_check_c(void *arg, struct write_view *v, dw_batch *out) {
   struct merge_origin_bytes origin = {0};
   (void)arg, (void)out;
   put_u64(origin.cluster, merge_cluster_id(TEXT("c")));
-  return merge_check_source(v, origin);
+  return merge_check_source(v, NULL, &(struct merge_source){.origin = origin});
 }
 
 START_TEST(nothing_waits_for_a_forgotten_cluster_and_it_is_refused) {
