@@ -23,30 +23,49 @@ static void print_key(const struct record *r, const char *before) {
   if (record_bytes(r, "field").data) record_print_quoted(r, " field ", "field");
 }
 
+/* Lost increments have no writer and no winner, so both are the cluster and the time at which the loss was noticed. */
+static bool has_winner(const struct record *r) {
+  char winner[DW_LINK_NAME_BYTES];
+  record_copy(r, "winner", winner, sizeof winner);
+  return !record_number(r, "is_description") || !bytes_are(record_bytes(r, "cluster"), winner) ||
+         record_number(r, "written_ms") != record_number(r, "winner_ms");
+}
+
 static void print_line(const struct record *r) {
   record_print_text(r, "", "id");
   print_time(r, " ", "time_ms");
   print_key(r, " ");
-  record_print_quoted(r, ": ", "value");
+  (record_number(r, "is_description") ? record_print_text : record_print_quoted)(r, ": ", "value");
   if (record_bytes(r, "value").size < record_number(r, "value_bytes"))
     printf("... (%llu bytes)", (unsigned long long)record_number(r, "value_bytes"));
-  record_print_text(r, " from ", "cluster");
-  record_print_text(r, record_number(r, "winner_deleted") ? " lost to a delete in " : " lost to a write in ", "winner");
-  putchar('\n');
+  if (has_winner(r)) {
+    record_print_text(r, " from ", "cluster");
+    record_print_text(r, record_number(r, "winner_deleted") ? " lost to a delete in " : " lost to a write in ",
+                      "winner");
+  }
+  puts(record_number(r, "is_description") ? " (cannot be restored)" : "");
 }
 
 static void print_details(const struct record *r) {
   record_print_text(r, "conflict: ", "id");
   print_time(r, ", logged at ", "time_ms");
   print_key(r, "\nkey:      ");
-  record_print_quoted(r, "\nvalue:    ", "value");
+  if (record_number(r, "is_description"))
+    record_print_text(r, "\nlost:     ", "value");
+  else
+    record_print_quoted(r, "\nvalue:    ", "value");
   cli_print_deadline(record_number(r, "expires_ms"));
-  record_print_text(r, "\nwritten:  in ", "cluster");
-  print_time(r, " at ", "written_ms");
-  record_print_text(r, record_number(r, "winner_deleted") ? "\nlost to:  a delete in " : "\nlost to:  a write in ",
-                    "winner");
-  print_time(r, " at ", "winner_ms");
+  if (has_winner(r)) {
+    record_print_text(r, "\nwritten:  in ", "cluster");
+    print_time(r, " at ", "written_ms");
+    record_print_text(r, record_number(r, "winner_deleted") ? "\nlost to:  a delete in " : "\nlost to:  a write in ",
+                      "winner");
+    print_time(r, " at ", "winner_ms");
+  }
   putchar('\n');
+  if (record_number(r, "is_description"))
+    puts("The log only describes this loss, so it cannot be restored. Add increments again by hand, and take a "
+         "collection from a backup of its cluster.");
 }
 
 static bool parse_positive(const char *command, const char *what, const char *text, uint64_t *out) {
@@ -96,7 +115,8 @@ cli_table cli_conflicts = {
          OPTION("--limit", "N", flag.limit, "list at most this many conflicts"),
          AS_JSON), .family = &family},
   {"conflicts", "show", "NODE ID", 2, 2, show, CLI_ACTS | CLI_DIALS, "show one conflict with its whole value",
-   "Shows a losing value, and where and when it and the winner were written.", FLAGS(AS_JSON)},
+   "Shows a losing value, and where and when it and the winner were written. For a lost collection or lost "
+   "increments, the log has only a description, which cannot be restored.", FLAGS(AS_JSON)},
   {"conflicts", "restore", "NODE ID", 2, 2, restore, CLI_ACTS | CLI_DIALS, "write a losing value again",
    "Replaces the key's current value with the losing value. This is an ordinary write, which reaches the other "
    "clusters. The conflict stays in the log." TO_PRIMARY, NO_FLAGS},

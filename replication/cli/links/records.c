@@ -35,11 +35,17 @@ uint64_t record_number(const struct record *r, const char *name) {
   return number_in(record_bytes(r, name), &n) ? n : 0;
 }
 
-void record_print_text(const struct record *r, const char *before, const char *name) {
+void record_copy(const struct record *r, const char *name, char *out, size_t cap) {
   const dw_bytes b = record_bytes(r, name);
-  char text[DW_LINK_REMOTES_BYTES] = "";
-  if (b.size) memcpy(text, b.data, b.size < sizeof text ? b.size : sizeof text - 1);
-  text_printable(text);
+  const size_t n = b.size < cap ? b.size : cap - 1;
+  if (n) memcpy(out, b.data, n);
+  out[n] = 0;
+  text_printable(out);
+}
+
+void record_print_text(const struct record *r, const char *before, const char *name) {
+  char text[DW_LINK_REMOTES_BYTES];
+  record_copy(r, name, text, sizeof text);
   printf("%s%s", before, text);
 }
 
@@ -95,13 +101,22 @@ static bool take_record(const struct resp_reader *reply, size_t *at, const char 
   return good;
 }
 
+int records_each(const struct feed_client *client, int (*fn)(void *arg, const struct record *), void *arg) {
+  const struct resp_reader *reply = feed_client_reply(client);
+  struct record r;
+  int rc = DW_OK;
+  for (size_t at = 0; rc == DW_OK && at < resp_reader_elements(reply);)
+    rc = take_record(reply, &at, NULL, &r) ? fn(arg, &r) : dw_fail(DW_CORRUPT, "a node's reply is malformed");
+  return rc;
+}
+
 /* ---- JSON ------------------------------------------------------------------------------------------ */
 
 /* These are strings even if they consist of digits. */
 static bool is_string(dw_bytes name) {
-  static const char *const names[] = {"name",   "remotes", "user",        "credentials", "error",   "remote_cluster",
-                                      "prefix", "key",     "field",       "value",       "cluster", "winner",
-                                      "script", "decider", "unconfirmed", "end"};
+  static const char *const names[] = {"name",   "remotes", "user",        "credentials", "error",      "remote_cluster",
+                                      "prefix", "key",     "field",       "value",       "cluster",    "winner",
+                                      "script", "decider", "unconfirmed", "end",         "incarnation"};
   for (size_t i = 0; i < sizeof names / sizeof *names; i++)
     if (bytes_are(name, names[i])) return true;
   return false;
@@ -126,7 +141,7 @@ static void add_field(struct line *l, dw_bytes name, dw_bytes value) {
   line_text(l, ":");
   if (is_string(name) || !number_in(value, &n))
     change_json_bytes(l, value);
-  else if (bytes_are(name, "winner_deleted") || bytes_are(name, "restored"))
+  else if (bytes_are(name, "winner_deleted") || bytes_are(name, "restored") || bytes_are(name, "is_description"))
     line_text(l, n ? "true" : "false");
   else
     line_text(l, record_unsigned(n).text);

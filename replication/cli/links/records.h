@@ -20,8 +20,12 @@ struct record {
 bool bytes_are(dw_bytes, const char *text);
 dw_bytes record_bytes(const struct record *, const char *name); /* `data` is NULL if the field is missing */
 uint64_t record_number(const struct record *, const char *name);
+void record_copy(const struct record *, const char *name, char *out, size_t cap);      /* without control characters */
 void record_print_text(const struct record *, const char *before, const char *name);   /* without control characters */
 void record_print_quoted(const struct record *, const char *before, const char *name); /* for keys and values */
+
+/* Calls `fn` for each map of the client's last reply, until it fails. Returns a DW_ code, and prints nothing. */
+int records_each(const struct feed_client *, int (*fn)(void *arg, const struct record *), void *arg);
 
 struct record_layout {
   void (*print)(const struct record *); /* as text, with the line feed */
