@@ -23,7 +23,7 @@ from scenes import SOURCE, skip
 
 DATA = "/var/lib/dabbawal/shop"
 CONF = "/etc/dabbawal/shop.conf"
-TESTED_ELSEWHERE = {"role-change-hook", "troubleshooting", "two-sites"}
+TESTED_ELSEWHERE = {"regions", "role-change-hook", "troubleshooting", "two-sites"}
 IN_DEPLOY = {"memory", "upgrading"}  # pages in docs/operations/deploy/
 
 
