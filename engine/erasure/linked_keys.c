@@ -213,7 +213,7 @@ static bool has_overwritten_write(const struct merge *m) {
   return false;
 }
 
-/* For the pass in which this cluster applies the erasure. A record does not tell SET from EXPIRE or APPEND, so any
+/* For the pass in which this cluster applies the erasure. A record does not tell SET from APPEND, so any
  * string that the cluster has written until now may hold erased data. A value that has lost a conflict counts too,
  * because the conflict log has it. So does a field or a member, which may only seem newer because of a wrong clock.
  * Another cluster's older value counts as well, because that cluster may have lost it and cannot count it then. If the

@@ -162,6 +162,10 @@ void merge_filter_destroy(struct merge_filter *f) {
   free(f);
 }
 
+bool merge_filter_knows(const struct merge_filter *f, const char *cluster) {
+  return merge_knew(&f->rows, merge_cluster_id(cluster, strlen(cluster)), UINT64_MAX);
+}
+
 bool merge_filter_needs(struct merge_filter *f, struct slice key, dw_bytes record) {
   return merge_record_decode(&f->record, record.data, record.size) != DW_OK ||
          !merge_record_covered(&f->record, held, &(struct holdings){&f->rows, f->origin, key});

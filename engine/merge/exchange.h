@@ -74,7 +74,8 @@ int merge_check_existing_keys(dw_engine *, struct merge_prefixes);
 /* Tells which records a puller lacks, from the origin and the progress of its summary. Errors: DW_CORRUPT. */
 struct merge_filter;
 int merge_filter_create(dw_bytes origin, dw_bytes progress, struct merge_filter **);
-void merge_filter_destroy(struct merge_filter *);                                  /* accepts NULL */
+void merge_filter_destroy(struct merge_filter *); /* accepts NULL */
+bool merge_filter_knows(const struct merge_filter *, const char *cluster);
 bool merge_filter_needs(struct merge_filter *, struct slice key, dw_bytes record); /* `key` is the user's key */
 /* Returns true if `accept` does so for each write in the record that the puller lacks. */
 typedef bool (*merge_write_fn)(void *arg, struct merge_origin_bytes, dw_lsn);

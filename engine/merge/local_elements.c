@@ -89,7 +89,9 @@ static int begin_collection(struct local *l, const struct merge_key *k, const st
   const bool had_ttl = has_ttl(&l->m->record);
   if (rc == DW_OK && had_ttl && deadline_passed(l->m->record.deadline_ms, write_view_now_ms(l->view)))
     rc = local_delete_elements(l, k, true);
-  if (rc || !(had_ttl || c->head.deadline_ms)) return rc;
+  /* Another cluster may still have a TTL that this one has dropped. */
+  const bool may_have_had_ttl = !l->m->stored.len && l->m->state.dropped_time && merge_may_extend(l->m, k->key);
+  if (rc || !(had_ttl || may_have_had_ttl || c->head.deadline_ms)) return rc;
   return local_update(l, k,
                       &(struct merge_update){.kind = c->head.deadline_ms ? MERGE_SET_DEADLINE : MERGE_CREATE,
                                              .deadline_ms = c->head.deadline_ms});

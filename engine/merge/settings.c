@@ -5,6 +5,7 @@
 #include "engine/core/cancel_guard.h"
 #include "engine/format/features.h"
 #include "engine/merge/recovery.h"
+#include "engine/role/history.h"
 #include "engine/txn/reservations.h"
 
 #define MAX_SCANS 4u
@@ -76,11 +77,9 @@ int merge_check_unlinking(const char *function, const dw_engine *e, const struct
 int dw_merge_relink(dw_engine *e, const void *prefix, size_t prefix_len, unsigned flags) {
   CANCEL_GUARD;
   struct merge_unlinking x = {{prefix, prefix_len}, flags};
-  struct engine_positions now;
   int rc = merge_check_unlinking("dw_merge_relink", e, &x);
   if (rc || (rc = write_settings(e, merge_decide_relink, &x)) != DW_STALE) return rc;
-  engine_positions(e, &now);
-  rc = engine_begin_above(e, now.epoch);
+  rc = engine_begin_without_gap(e);
   return rc ? rc : write_settings(e, merge_decide_relink, &x);
 }
 

@@ -165,5 +165,13 @@ int merge_decide_relink(void *arg, struct write_view *v, dw_batch *out) {
     return dw_fail(DW_STALE, "nothing was done: this node must begin a new epoch first");
   m->trigger->loaded = false;
   (void)merge_rows_remove(&m->state.settings, ROW_UNLINKED, 0, slice_of_bytes(x->prefix));
-  return forget_progress(m, v, out, slice_of_bytes(x->prefix), false);
+  /* The log still has records that this cluster has deleted. A puller that took them from there would not send them
+   * back, so each one must take a snapshot. */
+  struct merge_row skipped = merge_row_of(ROW_SKIPPED, slice_of_bytes(x->prefix));
+  skipped.origin = m->origin;
+  skipped.number = merge_writer_of(m, v).lsn;
+  if ((rc = forget_progress(m, v, out, row_prefix(&skipped), false)) ||
+      (rc = merge_rows_add(&m->state.progress, &skipped)) || (rc = merge_save_progress(m, out)))
+    return rc;
+  return merge_save_mark(m, v, out);
 }

@@ -29,15 +29,15 @@ static int check_above(const dw_engine *e, uint64_t above) {
 }
 
 /* Begins an epoch above `last`. Requires the log role; mu must not be held. */
-static int begin_after(dw_engine *e, uint64_t last, dw_lsn commit) {
+static int begin_after(dw_engine *e, uint64_t last, dw_history_gap gap, dw_lsn commit) {
   uint32_t draw = 0;
   int rc = e->env->ops->random(e->env, &draw, sizeof draw);
   uint64_t epoch = epoch_next_opening(last, draw);
   if (rc == DW_OK) rc = role_save(e, epoch, false);
-  return rc ? rc : epoch_start(e, epoch, EPOCH_OPENED, DW_GAP_COPY, commit);
+  return rc ? rc : epoch_start(e, epoch, EPOCH_OPENED, gap, commit);
 }
 
-static int begin_above(dw_engine *e, uint64_t above, bool declared) {
+static int begin_above(dw_engine *e, uint64_t above, dw_history_gap gap, bool declared) {
   struct request_list done;
   request_list_init(&done);
   engine_lock(e);
@@ -51,7 +51,7 @@ static int begin_above(dw_engine *e, uint64_t above, bool declared) {
     const uint64_t taken = epochs_last_taken(e);
     const bool begins = rc == DW_OK && e->tenure.epoch <= above;
     engine_unlock(e);
-    if (begins) rc = begin_after(e, above > taken ? above : taken, commit);
+    if (begins) rc = begin_after(e, above > taken ? above : taken, gap, commit);
     engine_lock(e);
     if (begins && rc) role_not_begun(e, rc, &done);
     if (begins && rc == DW_OK && e->rops) e->rops->log_grew(e->rctx, true);
@@ -68,12 +68,20 @@ static int begin_above(dw_engine *e, uint64_t above, bool declared) {
 }
 
 int engine_begin_above(dw_engine *e, uint64_t above) {
-  return begin_above(e, above, false);
+  return begin_above(e, above, DW_GAP_COPY, false);
 }
 
-int engine_begin_after_gap(dw_engine *e) {
+static int begin_next(dw_engine *e, dw_history_gap gap) {
   engine_lock(e);
   const uint64_t epoch = e->tenure.epoch;
   engine_unlock(e);
-  return begin_above(e, epoch, true);
+  return begin_above(e, epoch, gap, true);
+}
+
+int engine_begin_after_gap(dw_engine *e) {
+  return begin_next(e, DW_GAP_COPY);
+}
+
+int engine_begin_without_gap(dw_engine *e) {
+  return begin_next(e, DW_GAP_NONE);
 }

@@ -46,5 +46,6 @@ void history_epoch_begun(dw_engine *, dw_history_gap);
 int engine_promote_with_gap(dw_engine *, uint64_t epoch, dw_history_gap);
 /* Makes a running primary begin an epoch that marks a gap. Has the errors of engine_begin_above. */
 int engine_begin_after_gap(dw_engine *);
+int engine_begin_without_gap(dw_engine *); /* the same, with an epoch like that of a restart */
 
 #endif

@@ -198,6 +198,11 @@ static int check_rules(struct link_source *s) {
  * until it does. A link that could not work links nothing. */
 static int start_keeping_records(struct link_source *s) {
   const struct dw_message not_ready = dw_error_keep();
+  if (s->hello.flags & LINK_HAS_POSITION && !merge_filter_knows(s->known.at_start, s->summary.name))
+    return permanent(s, dw_fail(DW_DIVERGED,
+                                "this node belongs to another cluster (%s) than the one that the link has pulled from; "
+                                "if that is intended, run `dabbawal link replace`, or remove the link and add it again",
+                                s->summary.name));
   int rc = permanent(s, compare_rules(s, NULL));
   if (rc || (rc = merge_check_existing_keys(s->e, link_merge_prefixes(&s->prefixes))))
     return rc == DW_INVALID ? permanent(s, rc) : rc;

@@ -193,9 +193,9 @@ static int check_name(struct region *r) {
 static int check_new_cluster(void) {
   const struct region *n = job.fresh;
   if (n->is_linked && !same(n->name, job.name))
-    return REFUSE(
-        "%s is already linked as %s. If it was empty, pause the links to its addresses, and start it empty again",
-        n->nodes, n->name);
+    return REFUSE("%s is already linked as %s. Start it empty again, or run `dabbawal merge unlink` and `merge relink` "
+                  "for all keys",
+                  n->nodes, n->name);
   if (!job.replaces || link_flag.force) return DW_OK;
   dw_bytes info;
   int rc = ask(n, WORDS("PING"));

@@ -125,15 +125,16 @@ def keys_that_changed_before_the_erasure_arrived_are_reported(a, c):
     m = Markers()
     link_with_counters(a, c)
     dabbawal("link", "add", a.resp, "in", c.resp)
-    for name in ("expire", "both", "set", "unchanged"):
+    for name in ("expire", "append", "both", "set", "unchanged"):
         a.set(f"cust:{name}", m[name])
     c.set("tick", 1)
-    await_("the links", lambda: len(keys(c)) == 4 and a.redis.exists("tick"))
+    await_("the links", lambda: len(keys(c)) == 5 and a.redis.exists("tick"))
     dabbawal("link", "pause", c.resp, "in")
     erasure = erase(a, "--prefix", "cust:")
     a.set("cust:set", "newer")
     c.redis.incrby("cust:count", 5)
     c.redis.expire("cust:expire", 9999)
+    c.redis.append("cust:append", "c")
     c.redis.append("cust:both", "c")
     await_("the older value to return", lambda: a.redis.exists("cust:both"))
     a.redis.append("cust:both", "a")

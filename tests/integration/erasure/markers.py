@@ -102,7 +102,10 @@ def deliver(source, *pullers, prefix=""):
 
 
 def pull(node, source):
-    """Adds a link with the source's name, and returns once it has connected."""
+    """Adds a link with the source's name, and returns once it has connected. The source replaces any earlier cluster of that name."""
+    status = source.call("DW.MERGE", "STATUS")
+    if "incarnation" in status:
+        node.ask("DW.MERGE", "REPLACE", source.name, status[status.index("incarnation") + 1])
     dabbawal("link", "add", node.resp, source.name, source.resp)
     deliver(source, node)
 

@@ -115,7 +115,7 @@ def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):
         node.pipeline("RPUSH own:jobs job", "HINCRBY cart tea 5", "ZINCRBY board 5 asha")
         deliver(node, b)
 
-    link(a, b)
+    link(a.start("--node-id", 1), b)
     file = diverge(a.stop(), successor, write)
     commands, expected = ["LLEN own:jobs", "HGET cart tea", "ZSCORE board asha"], [1, "5", "5"]
     await_replies([successor], commands, expected)

@@ -372,10 +372,9 @@ def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
         node.redis.hset("h:1", node.name, 1)
     a.redis.set("ttl", "a secret value", exat=expiry)
     for words in (("INCR", "plain"), ("INCRBYFLOAT", "n:once", 1), ("BITFIELD", "plain", "INCRBY", "u8", 0, 1),
-                  ("HINCRBY", "h:1", a.name, 1)):
+                  ("HINCRBYFLOAT", "h:1", a.name, 1)):
         says(refusal(a.redis, *words), "would lose such increments")
     says(refusal(a.redis, "LPUSH", "list", 1), "not a list")
-    says(refusal(a.redis, "EXPIRE", "h:1", 100), "cannot merge an expiry time")
     cut(a, b, how="RESUME")
     for node in (a, b):
         await_(f"both fields at {node.name}", lambda node=node: node.redis.hlen("h:1") == 2)

@@ -67,6 +67,15 @@ def an_empty_replacement_waits_before_its_first_link_connects(a, b):
     assert await_("the recovery", lambda: isinstance(left := a.ask("DECR", "own"), int) and left) == 499
 
 
+def a_link_does_not_link_a_stranger_at_its_address(a, b):
+    link(a, b, rules={})
+    shutil.rmtree(a.kill().dir)
+    a.start()
+    await_stop(b, "n1", "another cluster")
+    dabbawal("merge", "name", a.resp, "n1")
+    deliver(a, b)
+
+
 def a_trial_link_can_be_undone(live, trial):
     set_up(live, trial, rules={})
     live.set("visits", 1)
@@ -99,7 +108,9 @@ def a_cluster_that_returns_deletes_nothing_elsewhere(a, b):
     a.pipeline("DEL x:own x:other x:count", "SET x:new 1")
     exchange(a, b)
     says(dabbawal("merge", "relink", a.resp, "x:", code=1), "count twice")
+    incarnation = merge_status(a)["incarnation"]
     relink(a, "x:", "FORCE")
+    assert merge_status(a)["incarnation"] == incarnation
     dabbawal("link", "add", a.resp, "x", b.resp, "--prefix", "x:")
     await_replies((a, b), ["MGET x:own x:other x:count x:new"], [["1", "1", "5", "1"]])
 
@@ -137,4 +148,4 @@ def a_mesh_sends_a_change_once_and_goes_around_a_broken_link(a, b, c):
 
 play(a_twin_has_no_rights_until_it_is_declared_the_replacement, a_restore_from_before_the_link_does_not_count_its_stock_twice, a_trial_link_can_be_undone,
      a_cluster_that_returns_deletes_nothing_elsewhere, a_restore_does_not_wait_for_a_cluster_that_has_unlinked_the_prefix,
-     an_empty_replacement_waits_before_its_first_link_connects, a_mesh_sends_a_change_once_and_goes_around_a_broken_link)
+     a_link_does_not_link_a_stranger_at_its_address, an_empty_replacement_waits_before_its_first_link_connects, a_mesh_sends_a_change_once_and_goes_around_a_broken_link)

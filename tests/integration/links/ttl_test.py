@@ -4,7 +4,7 @@
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import apart, await_replies, conflicts, exchange, link
+from linked import apart, await_replies, conflicts, link
 from nodes import dabbawal
 from processes import await_
 from scenes import play, says
@@ -55,9 +55,8 @@ def a_longer_ttl_undoes_a_concurrent_expiry(a, b):
 def a_key_that_begins_again_has_nothing_of_the_expired_one(a, b):
     link(a, b)
     a.pipeline("INCRBY count 100", "HINCRBY cart tea 5", "HSET cart old 1")
-    exchange(a, b)
-    expire_now(a, "count", "cart")
-    exchange(a, b)
+    with apart(a, b):
+        expire_now(a, "count", "cart")
     b.pipeline("INCR count", "HINCRBY cart tea 1")
     await_replies((a, b), ["GET count", "HGETALL cart", "TTL count", "TTL cart"], ["1", ["tea", "1"], -1, -1])
 

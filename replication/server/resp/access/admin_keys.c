@@ -22,9 +22,11 @@ static const struct {
     {" dw.backup ", ANY_KEY, PERM_READ, false},
     {" dw.policy|set dw.policy|remove dw.residency|set dw.residency|remove ", TAGGED_PREFIX, PERM_WRITE, false},
     /* A resolver script sees the values that it chooses from. */
-    {" dw.merge|set dw.merge|remove dw.resolver|set dw.resolver|remove ", NAMED_PREFIX, READ_AND_WRITE, false},
+    {" dw.merge|set dw.merge|remove dw.merge|unlink dw.merge|relink dw.resolver|set dw.resolver|remove ", NAMED_PREFIX,
+     READ_AND_WRITE, false},
     /* A link also brings erasures, whatever its prefixes. */
-    {" dw.link|add dw.link|pause dw.link|resume dw.link|remove dw.merge|forget ", ANY_KEY, PERM_WRITE, false},
+    {" dw.link|add dw.link|pause dw.link|resume dw.link|remove dw.merge|forget dw.merge|replace ", ANY_KEY, PERM_WRITE,
+     false},
     {" dw.force|commit dw.force|abort dw.force|forget ", ANY_KEY, PERM_WRITE, false},
 };
 
