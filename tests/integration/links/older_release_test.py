@@ -1,0 +1,82 @@
+"""Tests links between this release and 9fddb84.   usage: older_release_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: seconds=10
+
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from linked import await_replies, await_stop, deliver, link, link_both_ways, merge_status, pull, set_up
+from nodes import dabbawal
+from old_release import build_release
+from processes import Processes, await_
+from scenes import SOURCE, play, says, skip
+
+RULES = {"count": "counter", "cart": "hash", "own": "home:n1"}
+NEW_WRITES = ("HINCRBY", "cart", "tea", 1), ("EXPIRE", "cart", 9999), ("RPUSH", "own", 1), ("DW.MERGE", "SET", "board", "zset")
+
+
+def upgrade(node):
+    node.stop().programs = None
+    node.start()
+
+
+def check_old_behaviour(writer, reader):
+    writer.pipeline("SET session 1", "PERSIST session", "EXPIREAT session 4000000000", "INCR count", "EXPIRE count 9999", "HSET cart tea 1")
+    for write in NEW_WRITES:
+        says(writer.ask(*write), f"cluster {reader.name} lacks")
+    await_replies([reader], ["EXPIRETIME session", "MGET count", "HGET cart tea"], [4000000000, ["1"], "1"])
+    assert "extended-merge" not in str(writer.status()["features"])
+
+
+def check_new_behaviour(writer, reader):
+    await_("the support", lambda: not merge_status(writer)["older_clusters"])
+    writer.pipeline(*NEW_WRITES[:3])
+    await_replies([reader], ["HGET cart tea", "LLEN own"], ["2", 1])
+
+
+def the_new_behaviour_waits_for_a_cluster_behind_a_hub(a, b, c):
+    c.programs = older_programs
+    set_up(a, b, c, rules=RULES)
+    link_both_ways(a, b)
+    link_both_ways(b, c)
+    await_("a to hear of c", lambda: merge_status(a)["older_clusters"])
+    check_old_behaviour(a, c)
+    upgrade(c)
+    check_new_behaviour(a, c)
+
+
+def the_new_behaviour_waits_for_the_end_of_one_way_links(a, b, c):
+    """The end is down while the others are upgraded, so only their old data tells of it."""
+    a.programs = b.programs = c.programs = older_programs
+    set_up(a, b, c, rules=RULES)
+    pull(b, a)
+    pull(c, b)
+    await_("b to note its puller", lambda: c.name in str(b.call("DW.RESIDENCY", "LIST")))
+    c.stop()
+    upgrade(a)
+    upgrade(b)
+    await_("a to hear of c", lambda: "n3 lacks" in str(a.ask("DW.MERGE", "SET", "board", "zset", "DRYRUN")))
+    check_old_behaviour(a, c.start())
+    upgrade(c)
+    check_new_behaviour(a, c)
+
+
+def a_later_puller_with_an_older_release_stops_only_its_own_link(a, b, c):
+    link(a, b, rules=RULES)
+    a.call(*NEW_WRITES[0])
+    c.programs = older_programs
+    set_up(c, rules=RULES)
+    dabbawal("link", "add", c.resp, "n1", a.resp)
+    await_stop(c, "n1", "upgrade")
+    a.call(*NEW_WRITES[1])
+    deliver(a, b)
+    upgrade(c)
+    await_replies([c], ["HGET cart tea"], ["1"])
+
+
+with Processes("older-release") as building:
+    older_programs = build_release(SOURCE, "9fddb84", building.dir)
+    if older_programs:
+        play(the_new_behaviour_waits_for_a_cluster_behind_a_hub, the_new_behaviour_waits_for_the_end_of_one_way_links,
+             a_later_puller_with_an_older_release_stops_only_its_own_link)
+    else:
+        skip("this copy of the source does not have the commit 9fddb84")
