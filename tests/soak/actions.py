@@ -5,11 +5,13 @@ import shutil
 import tempfile
 import time
 
-from checks import await_erasures, other_clusters_are_named, status_tells_the_truth
+from checks import (await_erasures, await_shop_writes, has_no_rights, keys_are_plain, link_is_refused, other_clusters_are_named,
+                    reports_no_new_gap, status_tells_the_truth)
+from clients import pause, resume
 from schedule import step
 from violations import DATA, need, verify
 from workloads import Catalogue
-from world import LINKED, PRIMARY
+from world import LINKED, PRIMARY, QUEUE, SHOP, WALLET
 
 
 def switch_over_to(region, node):
@@ -147,18 +149,69 @@ def replace_member(world, region, rng):
 @step
 def change_rule(world, region, rng):
     """multi-primary.md, "Change a rule". The links hold back the prefix until both regions have the new rule."""
-    rule = world.rules["offer:"] = f"prefer:{region.merge_name}" if world.rules["offer:"] == "lww" else "lww"
-    region.insist("merge", "set", PRIMARY, f"{LINKED}offer:", rule)
+    prefix = f"{LINKED}offer:"
+    rule = world.rules[prefix] = f"prefer:{region.merge_name}" if world.rules[prefix] == "lww" else "lww"
+    region.insist("merge", "set", PRIMARY, prefix, rule)
     status_tells_the_truth(world, region)
-    region.other.insist("merge", "set", PRIMARY, f"{LINKED}offer:", rule)
+    region.other.insist("merge", "set", PRIMARY, prefix, rule)
+
+
+def give_home(world, prefix, new):
+    old = world.home_of(prefix)
+    rule = world.rules[prefix] = f"home:{new.merge_name}"
+    old.insist("merge", "set", PRIMARY, prefix, rule, done=lambda: any(
+        prefix in line and rule in line for line in old.cli("merge", "list", PRIMARY).splitlines()))
 
 
 @step
 def move_home(world, _region, rng):
-    old = next(region for region in world.regions if world.workloads["wallet"].can_write(region))
-    rule = world.rules["wallet:"] = f"home:{old.other.merge_name}"
-    old.insist("merge", "set", PRIMARY, f"{LINKED}wallet:", rule, done=lambda: rule in old.cli("merge", "list", PRIMARY))
+    old, queue_home = world.home_of(WALLET), rng.choice([region for region in world.mesh if region is not world.home_of(QUEUE)])
+    give_home(world, WALLET, old.other)
+    if world.shop_clients:
+        give_home(world, QUEUE, queue_home)
     maybe_crash(world, old, rng)
+
+
+@step
+def unlink(world, region, _rng):
+    """regions.md, "Unlink a prefix". The region leaves the shop's mesh, deletes its copy of the keys and returns."""
+    pause(world, [worker for worker in world.shop_clients if worker.region is region])
+    if world.home_of(QUEUE) is region:
+        give_home(world, QUEUE, region.other)
+    await_shop_writes(world, region)
+    gap_lsn = region.status()["history"]["gap_lsn"]
+    for puller, source in world.shop_links([region]):
+        puller.remove_link(source.shop_link)
+    region.insist("merge", "unlink", PRIMARY, SHOP)
+    keys_are_plain(region)
+    _, keys = region.write(("DW.READ", "STRONG"), ("KEYS", f"{SHOP}*"))
+    region.write(("DEL", *keys))  # their increments would count twice
+    region.insist("merge", "relink", PRIMARY, SHOP, "--force")
+    world.link_shop([region])
+    reports_no_new_gap(region, gap_lsn)
+    resume(world)
+
+
+@step
+def twin(world, _region, _rng):
+    """A restored copy of a home runs beside the original, with its name, links and logins. North is told to pull from it."""
+    region = world.home_of(WALLET)
+    region.write(("INCRBY", f"{LINKED}stock:twin", 100))
+    mark, node, key = region.mark(), region.twin, f"{SHOP}from-twin"
+    region.await_archived(mark.lsn)
+    region.insist("restore", region.archive, node.dir, "--go-on", *restore_options(region, mark))
+    region.start_on_new_data(node, None)
+    world.until("the twin to take a write", lambda: node.call("SET", key, 1))
+    has_no_rights(region, node)
+    world.north.pull(region, "twin", SHOP, node.address)
+    link_is_refused(world, world.north, "twin")
+    await_shop_writes(world, world.north, [node])
+    time.sleep(2)  # in which it could conclude that it has caught up
+    has_no_rights(region, node)
+    verify(DATA, not world.north.write(("EXISTS", key))[0], "north has merged a write of the twin")
+    world.north.remove_link("twin")
+    world.stop(node)
+    region.wipe(node)
 
 
 @step

@@ -7,9 +7,10 @@ import time
 
 from clients import pause, resume
 from copies import differences, export
+from shop import BRIEF
 from violations import DATA, STATUS, WRITES, NotYet, need, verify
 from workloads import Sessions
-from world import LINKED, PRIMARY, Loss
+from world import LINKED, PRIMARY, QUEUE, SHOP, WALLET, Loss
 
 KEPT_ROUNDS = 4
 IGNORED_FINDINGS = {"disk-soon-full"}  # the forecast is right: on these small disks, it would hide every other finding
@@ -47,6 +48,11 @@ def accept_reported_loss(region, mark, ended):
     region.losses.append(Loss(mark.time, ended))
 
 
+def reports_no_new_gap(region, gap_lsn):
+    history = region.status()["history"]
+    verify(STATUS, history["gap_lsn"] == gap_lsn, f"{region.name} has lost no history, but says: {history}")
+
+
 def clients_write_again(world):
     for region in world.regions:
         region.roles()
@@ -70,21 +76,58 @@ def status_is_ok_again(world, region):
     world.until(f"the status of {region.name} to be OK", look)
 
 
+def need_same(data, regions, prefix):
+    first, *others = ({key: value for key, value in data[region].items() if key.startswith(prefix)} for region in regions)
+    for region, other in zip(regions[1:], others, strict=True):
+        need(first == other, f"{regions[0].name} and {region.name} differ in {differences(first, other)}")
+
+
 def converged(world):
-    """Returns the data of each region, once it is the same on its nodes, in its consumer and, where linked, in the other region."""
+    """Returns the data of each region, once it is the same on its nodes, in its consumer and, where linked, in the other regions."""
     def look():
+        for region in world.mesh:
+            brief = region.primary().pipeline(("KEYS", f"{Sessions.BRIEF}*"), ("KEYS", BRIEF))
+            need(not any(brief), f"keys in {region.name} do not expire: {brief}")
         for region in world.regions:
-            need(not region.primary().call("KEYS", f"{Sessions.BRIEF}*"), f"keys in {region.name} do not expire")
             sums = {node.name: node.checksum() for node in region.members}
             need(len(set(sums.values())) == 1, f"the nodes have different checksums: {sums}")
-        data = {region: export(region) for region in world.regions}
-        linked = [{key: value for key, value in data[region].items() if key.startswith(LINKED)} for region in world.regions]
-        need(linked[0] == linked[1], f"the regions differ in {differences(*linked)}")
+        data = {region: export(region) for region in world.mesh}
+        need_same(data, world.regions, LINKED)
+        need_same(data, world.mesh, SHOP)
         for region in world.regions:
             if (copy := world.consumers[region].copy()) != data[region]:
                 raise NotYet(f"{region.name} and its feed differ in {differences(data[region], copy)}")
         return data
     return world.until("all copies to converge", look, DATA)
+
+
+def await_shop_writes(world, source, nodes=None):
+    """Waits until these nodes, by default the primaries, have all that the source has of the shop's keys."""
+    key, value = f"{SHOP}probe:{source.name}", str(time.monotonic())
+    source.write(("SET", key, value))
+    world.until(f"the writes of {source.name} to arrive", lambda: need(
+        all(node.call("GET", key) == value for node in nodes or [region.primary() for region in world.mesh]), "they have not"), DATA)
+
+
+def has_no_rights(region, node):
+    """`node` has the name and the data of the region, but is not the cluster that the others know."""
+    for command in (("DECRBY", f"{LINKED}stock:twin", 1), ("INCRBY", f"{WALLET}twin", 1), ("RPUSH", f"{QUEUE}twin", "job")):
+        reply = node.ask(*command)
+        verify(DATA, str(reply).startswith("NOTHOME") or "until it has caught up" in str(reply),
+               f"a twin of {region.name} has answered {command} with {reply}")
+
+
+def link_is_refused(world, region, name):
+    def look():
+        link = region.links()[name]
+        need(link["state"] == "stopped" and "another cluster has the name" in link["error"], link)
+    world.until(f"{region.name} to refuse a twin", look, DATA)
+
+
+def keys_are_plain(region):
+    """Each of these writes would break the key's rule. The caller deletes the keys."""
+    for prefix in (prefix for prefix in region.world.rules if prefix.startswith(SHOP)):
+        region.write(("LPUSH", f"{prefix}unlinked", 1))
 
 
 def verify_erased(name, place, text):
@@ -133,9 +176,9 @@ def round_of(key):
 
 
 def retire_round(world, round_):
-    for region in world.regions:
+    for region in world.mesh:
         _, keys = region.write(("DW.READ", "STRONG"), ("KEYS", f"*#{round_}"))
-        if keys:
+        if keys := [key for key in keys if not key.startswith(QUEUE) or region is world.home_of(QUEUE)]:
             region.write(("DEL", *keys))
     for workload in world.workloads.values():
         workload.retire(round_)
@@ -162,7 +205,7 @@ def check_all(world):
     pause(world)
     retire_round(world, world.round - KEPT_ROUNDS)
     check_data(world)
-    for region in world.regions:
+    for region in world.mesh:
         status_is_ok_again(world, region)
     world.round, world.checked_at = world.round + 1, time.monotonic()
     resume(world)

@@ -3,17 +3,20 @@
 
 import contextlib
 import math
+import random
 import sys
 import time
 
 import soak
 import checks
 from clients import DONE, NOT_DONE, Connection, Operation, pause
+from copies import Value, export
 from nodes import Refused
+from shop import Session
 from subscriber import Subscriber
 from violations import DATA, RECOVERY, ROUTER, STATUS, WRITES, Violation, need
 from workloads import PADDING
-from world import LINKED, PRIMARY
+from world import LINKED, PRIMARY, QUEUE, SHOP
 
 
 @contextlib.contextmanager
@@ -62,6 +65,92 @@ def wrong_data_is_found(world, east):
     world.erased.append(person)
     with fails(DATA, "erased keys are back"):
         world.workloads["people"].check(data)
+
+
+@contextlib.contextmanager
+def changed(data, key, value):
+    before, data[key] = data.get(key), value
+    yield
+    data[key] = before
+    if not before:
+        del data[key]
+
+
+def wrong_totals_are_found(world, _east):
+    data = checks.converged(world)
+    for name in ("limit", "cart", "board"):
+        tally, key = world.workloads[name], f"{SHOP}{name}:#0"
+        value = data[world.north][key]
+        with changed(data[world.north], key, Value(value.type, value.expires_ms, dict.fromkeys(value.elements, 0.5))):
+            with fails(DATA, "its receipts add up to"):
+                tally.check(data)
+        with changed(data[world.north], f"{SHOP}receipts:{name}#0", Value("hash")), fails(WRITES, "is lost"):
+            tally.check(data)
+        if tally.has_ttl:
+            with changed(data[world.north], key, Value(value.type, None, value.elements)), fails(DATA, "has lost its TTL"):
+                tally.check(data)
+
+    limiter, key = world.workloads["limit"], f"{SHOP}limit:brief"
+    world.north.write(("SET", key, 1))
+    with impatient(world), fails(DATA, "do not expire"):
+        checks.converged(world)
+    worker, op = next(w for w in world.shop_clients if w.region is world.north), Operation("limit", world.north, world.round, 0)
+    op.told = limiter.operate(worker, op, random.Random(1))[1]
+    limiter.ops = [op]
+    with fails(DATA, "without a TTL"):
+        limiter.check(data)
+    world.north.write(("DEL", key))
+    limiter.ops = []
+
+
+def wrong_jobs_are_found(world, _east):
+    queue, data, key = world.workloads["queue"], checks.converged(world), f"{QUEUE}jobs#0"
+    jobs = list(data[world.north][key].elements.values())
+    for wrong, evidence in ((jobs[1:], "lost or doubled"), (jobs + jobs[:1], "lost or doubled"), ([*jobs, "forged"], "no client added")):
+        with changed(data[world.north], key, Value("list", None, dict(enumerate(wrong)))), fails(WRITES, evidence):
+            queue.check(data)
+    op = next(op for op in queue.ops if op.outcome == DONE)
+    with changed(data[world.north], f"{QUEUE}{op.id}#0", Value("list", None, {0: jobs[0]})), fails(WRITES, "has taken another job"):
+        queue.check(data)
+
+
+def wrong_sessions_are_found(world, east):
+    if not (web := world.workloads.get("web")):
+        return
+    last, old = Operation("last", east, 0, 0, outcome=DONE), {None: '{"content": "login"}'}
+    for session, value, evidence in (
+        (Session("id", last), Value("string", 1, old), "the logout last"),
+        (Session("id", last, "last"), Value("string", 1, old), "the change last"),
+        (Session("id"), Value("string", None, old), "has no TTL"),
+        (Session("id"), Value("string", 1, {None: '{"content": "forged"}'}), "has forged"),
+        (Session("id"), None, "is lost"),
+    ):
+        web.ops = [Operation("login", east, 0, 0, outcome=DONE, detail=session)]
+        with fails(WRITES, evidence):
+            web.check({east: {f"{web.PREFIX}id": value}})
+    web.ops = []
+
+
+def wrong_links_are_found(world, east):
+    """The original stands in for a twin, and linked keys for unlinked ones."""
+    east.write(("INCRBY", f"{LINKED}stock:twin", 100))
+    with fails(DATA, "a twin of east has answered"):
+        checks.has_no_rights(east, world.until("a primary", east.primary))
+    with impatient(world), fails(DATA, "to refuse a twin"):
+        checks.link_is_refused(world, world.north, east.shop_link)
+    with impatient(world), fails(RECOVERY, "merge rule"):
+        checks.keys_are_plain(east)
+    with fails(STATUS, "has lost no history"):
+        checks.reports_no_new_gap(east, -1)
+
+    for source in world.regions:
+        world.north.remove_link(source.shop_link)
+    with impatient(world), fails(DATA, "to arrive"):
+        checks.await_shop_writes(world, east)
+    data = {region: export(region) for region in world.mesh}
+    with impatient(world), fails(DATA, "east and north differ"):
+        world.until("the same data", lambda: checks.need_same(data, [east, world.north], SHOP), DATA)
+    world.link_shop([world.north])
 
 
 def wrong_reports_are_found(world, east):
@@ -132,7 +221,7 @@ def wrong_replies_are_found(world, east):
 
 def a_stopped_link_is_found(world, east):
     east.insist("link", "pause", PRIMARY, "west")
-    world.until("the link to pause", lambda: need(east.status()["multi_primary"]["links"][0]["state"] == "paused", "it runs"))
+    world.until("the link to pause", lambda: need(east.links()["west"]["state"] == "paused", "it runs"))
     east.other.write(("SET", f"{LINKED}offer:late", 1))
     checks.status_tells_the_truth(world, east)
     with impatient(world), fails(DATA, "to converge"):
@@ -156,6 +245,6 @@ options = soak.parse(["--bin", sys.argv[2], "--seed", "1"])
 with soak.new_world(options) as the_world:
     soak.start_clients_on_new_clusters(the_world, options)
     pause(the_world)
-    for test in (wrong_messages_are_found, wrong_reports_are_found, wrong_replies_are_found, wrong_data_is_found, a_stopped_link_is_found,
-                 a_dead_end_is_found):
+    for test in (wrong_totals_are_found, wrong_jobs_are_found, wrong_sessions_are_found, wrong_links_are_found, wrong_messages_are_found,
+                 wrong_reports_are_found, wrong_replies_are_found, wrong_data_is_found, a_stopped_link_is_found, a_dead_end_is_found):
         test(the_world, the_world.regions[0])

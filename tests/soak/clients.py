@@ -1,4 +1,4 @@
-"""Clients, and their record of what they were told. Each workload has one client in each region."""
+"""Clients, and their record of what they were told. Each workload has one client in each of its regions."""
 
 import contextlib
 import dataclasses
@@ -169,10 +169,10 @@ def resume(world):
         worker.allowed.set()
 
 
-def pause(world):
+def pause(world, only=None):
     """Returns when no client has an open request."""
-    for worker in world.clients:
+    for worker in only or world.clients:
         worker.allowed.clear()
-    for worker in world.clients:
+    for worker in only or world.clients:
         with worker.busy:
             pass

@@ -4,11 +4,11 @@ import shutil
 import time
 
 from actions import restore_options
-from checks import accept_reported_loss
+from checks import accept_reported_loss, await_shop_writes
 from clients import pause, resume
 from nodes import run
 from schedule import step
-from world import LINKED, PRIMARY, Loss
+from world import PRIMARY, QUEUE, SHOP, WALLET, Loss
 
 
 def destroy(world, region, nodes):
@@ -110,30 +110,66 @@ def force_promotion(world, region, rng):
     repair_transfers(world, region)
 
 
-@step
-def rebuild_region(world, region, rng):
-    """multi-primary.md, "Take a cluster out for good", and then a new, empty cluster with another name."""
-    survivor, old_name = region.other, region.merge_name
+def lose_region(world, region, rng):
     time.sleep(rng.uniform(0, 2))
     region.is_open = False  # until it has its rules and links again
     world.kill(region.router)
     region.losses.append(Loss(world.checked_at, destroy(world, region, region.members), total=True))
-    if world.workloads["wallet"].can_write(region):
-        world.rules["wallet:"] = f"home:{survivor.merge_name}"
-        survivor.insist("merge", "set", PRIMARY, f"{LINKED}wallet:", world.rules["wallet:"], "--force")
-    survivor.insist("merge", "forget", PRIMARY, old_name, "--force")
-    survivor.insist("link", "remove", PRIMARY, old_name, done=lambda: old_name not in survivor.cli("link", "list", PRIMARY))
 
-    region.merge_name, region.earlier_clusters = f"{region.name}-{world.round}", []
+
+def start_empty_region(world, region):
+    region.earlier_clusters = []
     region.unpurged.clear()  # the new cluster gets the erasures over the link, but has never had the old one's nodes
     shutil.rmtree(region.archive.removeprefix("file://"))
     release_name(world, region)
     region.start_empty()
     region.configure()
+
+
+def open_empty_region(world, region):
     for where in world.regions:
         where.link()
+    if world.shop_clients:
+        world.link_shop([region])
     for workload in world.workloads.values():
         workload.begin(region)
     region.open_to_clients()
     world.consumers[region].restart(snapshot=True)
     repair_transfers(world, region)
+
+
+@step
+def rebuild_region(world, region, rng):
+    """multi-primary.md, "Take a cluster out for good", and then a new, empty cluster with another name."""
+    survivor, old_name = region.other, region.merge_name
+    lose_region(world, region, rng)
+    if world.shop_clients:
+        await_shop_writes(world, world.north, [world.until("a primary", survivor.primary)])  # a forced home must have the latest queue
+    for prefix in (WALLET, QUEUE):
+        if world.home_of(prefix) is region:
+            world.rules[prefix] = f"home:{survivor.merge_name}"
+            survivor.insist("merge", "set", PRIMARY, prefix, world.rules[prefix], "--force")
+    survivor.insist("merge", "forget", PRIMARY, old_name, "--force")
+    survivor.remove_link(old_name)
+    for where in (survivor, world.north):
+        where.remove_link(region.shop_link)
+
+    region.merge_name = f"{region.name}-{world.round}"
+    start_empty_region(world, region)
+    region.name_cluster()
+    if world.shop_clients:
+        region.set_rules(SHOP)
+    open_empty_region(world, region)
+
+
+@step
+def replace_region(world, region, rng):
+    """regions.md, "Replace a lost region". The new, empty cluster takes over the name, the homes and the stock."""
+    lose_region(world, region, rng)
+    start_empty_region(world, region)
+    others = [f"{other.addresses}={other.certs}/client-admin" for other in (region.other, world.north)]
+    region.insist("link", "replace", region.addresses, region.merge_name, *others, "--remote-user", "peer", "--credentials", "%",
+                  "--timeout", "30s")
+    for name in world.until("the links", region.links):  # the other steps need a separate link for each prefix
+        region.remove_link(name)
+    open_empty_region(world, region)

@@ -151,6 +151,17 @@ def lose_replies(world, region, rng):
 
 
 @step
+def cut_off_shop(world, _region, rng):
+    """The shop's links into and out of one region pause, so that its writes are concurrent with those of the others."""
+    links, hold_s = world.shop_links([rng.choice(world.mesh)]), rng.uniform(3, 5)
+    for puller, source in links:
+        puller.insist("link", "pause", PRIMARY, source.shop_link)
+    time.sleep(hold_s)
+    for puller, source in links:
+        puller.insist("link", "resume", PRIMARY, source.shop_link)
+
+
+@step
 def lose_etcd(world, region, rng):
     begin, end = rng.choice(((world.freeze, world.thaw), (world.kill, world.start)))
     begin(world.etcd)

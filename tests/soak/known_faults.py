@@ -3,6 +3,4 @@
 Whoever fixes one deletes its line here, and the test for its name in this folder. A step can be switched off by its name too.
 """
 
-KNOWN_FAULTS = {
-    "restored-home-pays-twice": "a home that has lost history takes writes before it has caught up",
-}
+KNOWN_FAULTS = {}  # the name of each, and what goes wrong

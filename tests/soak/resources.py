@@ -47,10 +47,10 @@ class Sampler(threading.Thread):
         finished = [worker.finished.pop() for worker in self.world.clients for _ in range(len(worker.finished))]
         self.outcomes.update(outcome for outcome, _ in finished)
         latencies = [seconds for outcome, seconds in finished if outcome == DONE]
-        machines = [node for region in self.world.regions for node in region.machines]
+        machines = [node for region in self.world.mesh for node in region.machines]
         sample = {"seconds": round(time.monotonic() - self.began), "step": self.world.round, "writes": len(latencies),
                   "p50_ms": percentile_ms(latencies, 50), "p99_ms": percentile_ms(latencies, 99), "nodes": usage(machines),
-                  "routers": usage(region.router for region in self.world.regions),
+                  "routers": usage(region.router for region in self.world.mesh),
                   "disks_mb": {node.name: used_mb(os.path.dirname(node.dir)) for node in machines},
                   "archives_mb": used_mb(f"{self.world.dir}/disks")}
         print(json.dumps(sample), file=self.file)

@@ -32,11 +32,13 @@ from old_release import build_release  # noqa: E402
 from processes import Processes  # noqa: E402
 from resources import Sampler  # noqa: E402
 from schedule import STEPS, schedule  # noqa: E402
+from shop import shop_workloads  # noqa: E402
 from subscriber import Subscriber  # noqa: E402
 from violations import Violation  # noqa: E402
 from world import World  # noqa: E402
 
 LAST_RELEASE = "9fddb84"
+SHOP_STEPS = {"cut-off-shop", "replace-region", "twin", "unlink"}  # the shop does not open on an earlier release
 
 
 def all_workloads(world):
@@ -78,6 +80,8 @@ def parse(arguments):
     options = parser.parse_args(arguments)
     options.tolerated = sorted(set(KNOWN_FAULTS) - set(options.with_fault))
     options.names = set(options.only or STEPS) - set(options.skip) - set(options.tolerated)
+    if options.old_bin and "upgrade" not in options.names:
+        options.names -= SHOP_STEPS
     if not options.names:
         parser.error("no step is left")
     for directory in filter(None, (options.bin, options.old_bin)):
@@ -105,7 +109,7 @@ def last_release():
 
 def keep_evidence(world):
     """Copies the directory, because its small disks end with this process."""
-    for region in world.regions:
+    for region in world.mesh:
         for node, status in region.statuses().items():
             pathlib.Path(f"{world.dir}/{node.name}.status.json").write_text(json.dumps(status, indent=1))
             print(f"  {node.name}, {status['role']}: {status['verdict']['level']}: {status['verdict']['summary']}")
@@ -127,6 +131,21 @@ def new_world(options, programs=None):
         yield world
 
 
+def open_shop(world, options):
+    """Its rules and commands need this release in all regions."""
+    if world.shop_clients or not world.is_upgraded:
+        return
+    world.link_shop(world.mesh)
+    for workload in shop_workloads(world):
+        world.workloads[workload.name] = workload
+        world.shop_clients += [Worker(world, workload, region, options.seed, options.rate) for region in world.mesh]
+    for worker in world.shop_clients:
+        worker.start()
+    world.clients += world.shop_clients
+    world.threads += world.shop_clients
+    resume(world)
+
+
 def start_clients_on_new_clusters(world, options):
     world.set_up()
     for workload in all_workloads(world):
@@ -141,6 +160,7 @@ def start_clients_on_new_clusters(world, options):
         thread.start()
         world.threads.append(thread)
     resume(world)
+    open_shop(world, options)
     check_all(world)
 
 
@@ -162,7 +182,7 @@ def main(arguments):
     if "upgrade" in options.names and not old_programs:
         print(f"skipped: the upgrade, because this copy of the source does not have the commit {LAST_RELEASE}")
         options.names.remove("upgrade")
-    print(f"Seed {options.seed}. Known faults that are switched off:", *(f"  {name}: {KNOWN_FAULTS[name]}" for name in options.tolerated), sep="\n")
+    print(f"Seed {options.seed}.", *(f"Switched off: the known fault {name}: {KNOWN_FAULTS[name]}" for name in options.tolerated), sep="\n")
 
     with new_world(options, old_programs or None) as world:
         sampler, began, number, name, result = Sampler(world, options.samples), time.monotonic(), 0, "set-up", "FAILED"
@@ -176,6 +196,7 @@ def main(arguments):
                 print(f"{time.monotonic() - began:7.0f} s  step {number}: {name} in {region.name}")
                 world.note(f"==== step {number}: {name} in {region.name}")
                 STEPS[name](world, region, rng)
+                open_shop(world, options)
                 check_all(world)
                 if options.minutes and time.monotonic() - began > 60 * options.minutes:
                     break

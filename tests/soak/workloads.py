@@ -10,7 +10,7 @@ import random
 from clients import DONE, IN_DOUBT, NOT_DONE, Connection, new_token
 from nodes import Refused
 from violations import DATA, ROUTER, WRITES, need, verify
-from world import LINKED, PASSWORD
+from world import LINKED, PASSWORD, WALLET
 
 PADDING = "." * 80  # so that a collection changes from the small stored form to the large one within a round
 
@@ -181,13 +181,7 @@ class Wallet(Balance):
     """Only its home may change it."""
 
     def can_write(self, region):
-        return self.world.rules["wallet:"] == f"home:{region.merge_name}"
-
-    def compare(self, balance, expected):
-        if "restored-home-pays-twice" in self.world.tolerated and any(region.has_just_lost_history() for region in self.world.regions):
-            self.retired += balance - expected
-        else:
-            super().compare(balance, expected)
+        return region is self.world.home_of(WALLET)
 
 
 class Sessions(Workload):

@@ -1,8 +1,14 @@
-"""The set-up: two linked regions with every feature on. Each is a cluster of three nodes, with a spare machine and a router."""
+"""The set-up. East and west have every feature on: each is a cluster of three nodes, with a spare machine and a router.
+
+North is one node with a router. The three share the shop's keys in a mesh, and only east and west share the other linked keys.
+"""
 
 import concurrent.futures
 import dataclasses
+import functools
+import itertools
 import json
+import operator
 import os
 import pathlib
 import shutil
@@ -14,7 +20,8 @@ from processes import HOST
 from violations import RECOVERY, ROUTER, NotYet, Violation, need, verify
 
 PASSWORD = "a password for the soak"
-LINKED = "shared:"
+LINKED, SHOP = "shared:", "shop:"
+WALLET, QUEUE = f"{LINKED}wallet:", f"{SHOP}queue:"
 PRIMARY = object()  # in a command, the address of the node that is the primary at each attempt
 DISK_BYTES = 192 << 20
 ROUTER_TIMEOUT_S = 10
@@ -27,6 +34,8 @@ SETTINGS = {
     "--memtable": "1MiB", "--block-cache": "8MiB", "--segment-bytes": "512KiB", "--retain-bytes": "8MiB", "--token-bytes": "1MiB",
     "--audit-keep": "8MiB",
 }
+LONE_SETTINGS = {"--name", "--tls-dir", "--key-file", "--memtable", "--block-cache", "--segment-bytes", "--retain-bytes", "--token-bytes",
+                 "--audit-keep"}
 
 
 @dataclasses.dataclass
@@ -68,9 +77,17 @@ class World:
         self.password_file = pathlib.Path(f"{self.dir}/password")
         self.password_file.touch(0o600)
         self.password_file.write_text(PASSWORD)
-        self.rules = {"count:": "counter", "stock:": "bounded", "wallet:": "home:east", "set:": "set", "hash:": "hash", "offer:": "lww"}
+        self.rules = {
+            f"{LINKED}count:": "counter", f"{LINKED}stock:": "bounded", WALLET: "home:east", f"{LINKED}set:": "set",
+            f"{LINKED}hash:": "hash", f"{LINKED}offer:": "lww", f"{SHOP}limit:": "counter", f"{SHOP}cart:": "hash",
+            f"{SHOP}board:": "zset", f"{SHOP}receipts:": "hash", QUEUE: "home:east"}
         self.regions = east, west = [Region(self, name, programs) for name in ("east", "west")]
         east.other, west.other = west, east
+        self.north = SmallRegion(self, "north", None)
+        self.mesh, self.shop_clients = [east, west, self.north], []  # the shop opens after the upgrade
+
+    def home_of(self, prefix):
+        return next(region for region in self.mesh if self.rules[prefix] == f"home:{region.merge_name}")
 
     def note(self, text):
         print(time.strftime("%H:%M:%S", time.gmtime()), text, file=self.history)
@@ -132,12 +149,27 @@ class World:
         self.start(self.etcd, "--auto-compaction-mode=periodic", "--auto-compaction-retention=5m")
         self.until("etcd", lambda: need(self.etcd.is_ready(), "it is not healthy"))
         with concurrent.futures.ThreadPoolExecutor() as threads:
-            for phase in (Region.start_empty, Region.configure, Region.link, Region.open_to_clients):
-                list(threads.map(phase, self.regions))
+            for phase in ("start_empty", "configure", "name_cluster", "link", "open_to_clients"):
+                list(threads.map(operator.methodcaller(phase), self.mesh))
+
+    def link_shop(self, regions):
+        """Adds the rules and links that these regions need to be part of the mesh."""
+        for region in regions:
+            region.set_rules(SHOP)
+        for puller, source in self.shop_links(regions):
+            puller.pull(source, source.shop_link, SHOP)
+        for region in self.mesh:
+            self.until(f"the shop's links in {region.name}", region.need_shop_links)
+
+    def shop_links(self, regions):
+        """Returns the puller and the source of each link into or out of these regions."""
+        return [pair for pair in itertools.permutations(self.mesh, 2) if set(pair) & set(regions)]
 
 
 class Region:
     """`name` is that of the site and of its cluster in etcd. `merge_name` changes when the region is rebuilt."""
+
+    MACHINES = 4
 
     def __init__(self, world, name, programs):
         self.world, self.name, self.merge_name, self.other, self.dir = world, name, name, None, pathlib.Path(f"{world.dir}/{name}")
@@ -150,7 +182,7 @@ class Region:
         self.certify("init", "--cluster-name", name)
         for user in ("admin", "app", "feed"):
             self.certify("client", user)
-        self.machines = [self.new_machine(f"{name}{number}", programs) for number in (1, 2, 3, 4)]
+        self.machines = [self.new_machine(f"{name}{number}", programs) for number in range(1, self.MACHINES + 1)]
         self.members = self.machines[:3]
         self.router = Router(world.processes, *self.machines, name=f"{name}-router")
         self.router.tls = tls_context(f"{self.certs}/client-app", certificate=False)
@@ -163,6 +195,21 @@ class Region:
         node.dir, node.flags, node.tls = f"{self.world.dir}/disks/{name}/data", ("--auto-rejoin",), tls_context(f"{self.certs}/client-admin")
         mount_tmpfs(os.path.dirname(node.dir), DISK_BYTES)
         return node
+
+    def lone_machine(self, name):
+        """It has no followers, no automatic failover and no archive."""
+        node = Region.new_machine(self, name, None)
+        node.defaults, node.flags = {flag: value for flag, value in node.defaults.items() if flag in LONE_SETTINGS}, ()
+        return node
+
+    @functools.cached_property
+    def twin(self):
+        return self.lone_machine(f"{self.name}-twin")
+
+    @property
+    def shop_link(self):
+        """The name of the links that pull the shop's keys from this region."""
+        return f"shop-{self.name}"
 
     @property
     def addresses(self):
@@ -196,6 +243,9 @@ class Region:
 
     def create(self, kind, name, *words):
         self.insist(*kind.split(), PRIMARY, name, *words, done=lambda: name in self.cli(kind.split()[0], "list", PRIMARY))
+
+    def remove_link(self, name):
+        self.insist("link", "remove", PRIMARY, name, done=lambda: name not in self.links())
 
     def write(self, *commands):
         """Repeats the commands until they are acknowledged, so they must be idempotent."""
@@ -233,6 +283,17 @@ class Region:
             return [primary, *followers]
         return self.world.until(f"all members of {self.name} to replicate", look)
 
+    def links(self):
+        return {link["name"]: link for link in self.primary().status()["multi_primary"]["links"]}
+
+    def merge_status(self):
+        return json.loads(self.cli("merge", "status", PRIMARY, "--json"))
+
+    def need_shop_links(self):
+        links = [self.links()[source.shop_link] for source in self.world.mesh if source is not self]
+        need(all(link["state"] == "streaming" for link in links), links)
+        need(not self.merge_status()["older_clusters"], "it waits for the upgrade of a cluster")
+
     def router_counters(self, *names):
         """The result differs from an earlier one if one of these counters has changed, or the router has stopped."""
         process, status = self.router.process, attempt(self.router.status)
@@ -258,11 +319,13 @@ class Region:
         node.follows = follows
         self.world.start(node)
         self.world.until(f"the data directory of {node.name}", lambda: os.stat(f"{node.dir}/NODE"))
-        login = pathlib.Path(f"{node.dir}/link-credentials/{self.other.name}")
-        login.mkdir(parents=True, exist_ok=True)
-        shutil.copy(self.world.password_file, login)
-        shutil.copy(f"{self.other.certs}/ca.crt", login)
-        (login / "remotes").write_text(f"{self.other.addresses}\n")
+        remotes = {name: region for region in self.world.mesh if region is not self for name in (region.name, region.merge_name)}
+        for name, remote in remotes.items():
+            login = pathlib.Path(f"{node.dir}/link-credentials/{name}")
+            login.mkdir(parents=True, exist_ok=True)
+            shutil.copy(self.world.password_file, login)
+            shutil.copy(f"{remote.certs}/ca.crt", login)
+            (login / "remotes").write_text(f"{remote.addresses}\n")
 
     def await_data(self, source):
         """copying.md: an empty node cannot vote, and with automatic failover it follows only a primary, unless it is told to."""
@@ -296,20 +359,33 @@ class Region:
         self.roles()
         self.insist("keys", "enable", PRIMARY)
         self.create("user add", "admin", "all", "--no-password")
-        self.insist("merge", "name", PRIMARY, self.merge_name)
-        for prefix, rule in self.world.rules.items():
-            self.insist("merge", "set", PRIMARY, LINKED + prefix, rule)
         self.add_user("peer", "link,read", "--keys", f"{LINKED}*")
+        self.insist("user", "grant", PRIMARY, "peer", "read", "--keys", f"{SHOP}*")
         self.add_user("router")
-        self.create("user add", "feed", "read", "--keys", "*", "--no-password")
-        self.create("consumer create", "feed", "--snapshot", "--retain", "8MiB")
+        if self.other:
+            self.create("user add", "feed", "read", "--keys", "*", "--no-password")
+            self.create("consumer create", "feed", "--snapshot", "--retain", "8MiB")
+
+    def name_cluster(self):
+        self.insist("merge", "name", PRIMARY, self.merge_name)
+        if self.other:
+            self.set_rules(LINKED)
+
+    def set_rules(self, within):
+        for prefix, rule in self.world.rules.items():
+            if prefix.startswith(within):
+                self.insist("merge", "set", PRIMARY, prefix, rule)
 
     def add_user(self, name, *rights):
         self.create("user add", name, *rights, "--new-password-file", self.world.password_file)
 
+    def pull(self, source, name, prefix, addresses=None):
+        self.insist("link", "add", PRIMARY, name, addresses or source.addresses, "--prefix", prefix, "--remote-user", "peer",
+                    "--credentials", source.name, done=lambda: name in self.links())
+
     def link(self):
-        self.create("link add", self.other.merge_name, self.other.addresses, "--prefix", LINKED, "--remote-user", "peer",
-                    "--credentials", self.other.name)
+        if self.other:
+            self.pull(self.other, self.other.merge_name, LINKED)
 
     def open_to_clients(self):
         for user in ("app", "teller"):
@@ -324,3 +400,15 @@ class Region:
         file = self.dir / "router.conf"
         file.write_text("".join(f"{name} = {value}\n" for name, value in settings.items()))
         self.world.start(self.router, "--config", file)
+
+
+class SmallRegion(Region):
+    """It runs only the shop's workloads, and no fault hits its node."""
+
+    MACHINES = 1
+
+    def new_machine(self, name, _programs):
+        return self.lone_machine(name)
+
+    def start_empty(self):
+        self.start_on_new_data(self.members[0], None)
