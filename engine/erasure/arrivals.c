@@ -180,11 +180,14 @@ static bool drop_older(const struct erasure_arrival *a, struct merge *m, const s
 static bool brings_increments(const struct erasure_arrival *a, const struct merge *m, const struct erasure *r,
                               struct slice key) {
   const struct merge_record *joined = &m->joined;
+  const enum merge_rule_kind kind = merge_rule_of(&m->state, key).kind;
   if (erasure_peer_stage(r, a->link->source) >= ERASURE_DELETED || a->age.since_ms > r->requested_ms ||
-      merge_rule_of(&m->state, key).kind != MERGE_COUNTER)
+      (kind != MERGE_COUNTER && kind != MERGE_HASH && kind != MERGE_ZSET))
     return false;
   for (uint32_t i = 0; i < joined->sums_n; i++)
-    if (joined->sums[i].origin.cluster == a->link->source && sum_counts(&joined->sums[i])) return true;
+    if (joined->sums[i].origin.cluster == a->link->source && sum_counts(&joined->sums[i]) &&
+        (kind == MERGE_COUNTER || joined->sums[i].account == MERGE_ACCOUNT_COUNTER))
+      return true;
   return false;
 }
 

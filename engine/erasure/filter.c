@@ -334,6 +334,12 @@ static int is_replaced(struct erasure_filter *f, struct slice record_key, uint64
   return rc;
 }
 
+static bool has_increments(const struct merge_record *r) {
+  for (uint32_t i = 0; i < r->sums_n; i++)
+    if (!r->extended || r->sums[i].account != MERGE_ACCOUNT_REQUESTS) return true; /* a TTL change adds such a sum */
+  return false;
+}
+
 /* The clusters converge only if they all get the deletes, the increments, and the values that can still win. */
 int erasure_filter_merge_record(struct erasure_filter *f, struct slice record_key, struct slice bytes, dw_lsn lsn,
                                 bool *erased) {
@@ -345,7 +351,7 @@ int erasure_filter_merge_record(struct erasure_filter *f, struct slice record_ke
   if (rc || !j.last) return rc;
   const uint64_t requested_ms = j.last->requested_ms;
   rc = merge_record_decode(&record, bytes.data, bytes.n);
-  if (rc == DW_OK && !record.sums_n && has_value(&record, requested_ms) &&
+  if (rc == DW_OK && !has_increments(&record) && has_value(&record, requested_ms) &&
       hybrid_time_ms(merge_record_time(&record)) <= requested_ms)
     rc = is_replaced(f, record_key, requested_ms, erased);
   merge_record_free(&record);

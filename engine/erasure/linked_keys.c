@@ -231,10 +231,14 @@ static bool may_hold_erased_data(const struct removal *x, const struct erasure *
     if (e->origin.cluster == own || r->source_lost_commits || hybrid_time_ms(e->time) < r->requested_ms) return true;
     has_value = true;
   }
-  for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++)
+  const bool has_later_ttl =
+      record->extended && !l->shown.exists && hybrid_time_ms(record->deadline_time) > r->requested_ms;
+  for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++) {
+    if (has_later_ttl && s->origin.cluster == own) return true; /* this record keeps the name too */
     if ((s->origin.cluster == own || r->source_lost_commits) && s->account != MERGE_ACCOUNT_REQUESTS && sum_counts(s) &&
         l->shown.exists)
       return true;
+  }
   return has_value && x->overwritten && !l->key.has_field && l->rule.kind != MERGE_COUNTER;
 }
 

@@ -99,13 +99,16 @@ bool merge_record_has_collection(dw_bytes record);
 /* The first indexes the changes of a commit, which must outlive the index. The second visits those of one record's key.
  */
 int merge_index_changes(const struct wal_commit *, uint64_t tag, struct buf *index);
-int merge_each_change(const struct buf *index, uint64_t tag, dw_bytes record_key, merge_piece_fn, void *arg);
+/* `needs_copy` is set if the commit does not show how the collection has got its elements. Nothing is visited then. */
+int merge_each_change(const struct buf *index, uint64_t tag, dw_bytes record_key, merge_piece_fn, void *arg,
+                      bool *needs_copy);
 
 /* Reads a large collection at a snapshot, which must outlive the copy. Zero-initialize it. */
 struct merge_copy {
   bool is_open;
   dw_iter *it; /* NULL if the key is missing or has expired */
   size_t id_n;
+  uint64_t cost; /* roughly its size in bytes */
 };
 /* Leaves the copy closed unless the record shows a large collection. */
 int merge_copy_open(struct merge_copy *, dw_snapshot *, dw_bytes record_key, dw_bytes record);

@@ -166,27 +166,36 @@ static int encode_change(const struct change *c, uint64_t tag, struct buf *out) 
 }
 
 /* Sets *first to the earliest of the last changes that follow each other and that the commit shows in full. */
-static int find_first_change(const struct indexed_change **first, const struct indexed_change *end, uint64_t tag) {
+static int find_first_change(const struct indexed_change **first, const struct indexed_change *end, uint64_t tag,
+                             bool *needs_copy) {
   const struct indexed_change *begin = *first;
   struct change c;
   size_t bytes = 0;
+  bool has_whole = false;
   for (*first = end; *first > begin;) {
     const int rc = decode_change(*first - 1, tag, &c);
     bytes += (*first)[-1].ops.n;
-    if (rc || c.emptied || c.metadata.rebuilt || (c.replaces && !c.whole) || bytes > CHANGES_MAX_BYTES) return rc;
+    if (rc || c.emptied) return rc;
+    if (c.metadata.rebuilt || (c.replaces && !c.whole) || bytes > CHANGES_MAX_BYTES) {
+      *needs_copy = !has_whole;
+      break;
+    }
     --*first;
+    has_whole |= c.whole;
     if (c.replaces) break;
   }
   return DW_OK;
 }
 
 /* The record itself has the only change of a small collection. */
-int merge_each_change(const struct buf *index, uint64_t tag, dw_bytes record_key, merge_piece_fn visit, void *arg) {
+int merge_each_change(const struct buf *index, uint64_t tag, dw_bytes record_key, merge_piece_fn visit, void *arg,
+                      bool *needs_copy) {
   const struct indexed_change *all = (const void *)index->data;
   const size_t count = index->len / sizeof *all;
   struct merge_key k;
   struct buf piece = {0};
   struct change c;
+  *needs_copy = false;
   if (!count || !merge_key_parse(slice_of_bytes(record_key), &k)) return DW_OK;
   const struct indexed_change wanted = {.ns = database_ns(k.database), .key = k.key}, *first = all, *end = all + count;
   while (first < end) {
@@ -197,8 +206,8 @@ int merge_each_change(const struct buf *index, uint64_t tag, dw_bytes record_key
       end = middle;
   }
   while (end < all + count && !compare_keys(end, &wanted)) end++;
-  int rc = find_first_change(&first, end, tag);
-  for (const struct indexed_change *at = first; rc == DW_OK && at < end; at++) {
+  int rc = find_first_change(&first, end, tag, needs_copy);
+  for (const struct indexed_change *at = first; rc == DW_OK && !*needs_copy && at < end; at++) {
     if ((rc = decode_change(at, tag, &c)) || (end - first == 1 && !c.metadata.large)) break;
     if ((rc = encode_change(&c, tag, &piece)) == DW_OK) rc = visit(arg, (dw_bytes){piece.data, piece.len});
   }
@@ -215,6 +224,7 @@ static int open_elements(struct merge_copy *copy, dw_snapshot *snapshot, const s
     rc = engine_snapshot_iter(snapshot, NS_ELEMENTS, &(dw_range){c.id, c.id_n, end, n}, true, &copy->it);
   }
   copy->id_n = c.id_n;
+  copy->cost = c.bytes + c.count * RECORD_COST;
   collection_close(&c);
   if (copy->it) dw_iter_seek_first(copy->it);
   return rc == DW_WRONG_TYPE ? DW_OK : rc;

@@ -7,6 +7,7 @@
 #include "engine/txn/counter.h"
 
 #define MIN_RECORD_BYTES 23u /* with its stored key, but without the user's key and the field */
+#define BYTES_PER_RECORD 4096u
 #define EXPIRED_AT_ONCE (TRIGGER_SHORT_RECORDS / 2)
 
 static int update_field(struct local *l, struct merge_key k, struct slice field, const struct slice *value) {
@@ -97,19 +98,29 @@ static int begin_collection(struct local *l, const struct merge_key *k, const st
                                              .deadline_ms = c->head.deadline_ms});
 }
 
+/* Long keys and elements count several times, because their records must fit into one commit. */
+static uint64_t expiry_cost(const struct collection *c) {
+  return c->count + (c->bytes + c->count * c->key.n) / BYTES_PER_RECORD;
+}
+
+static bool must_shrink(const struct collection *c) {
+  return c->count > 1 && expiry_cost(c) > EXPIRED_AT_ONCE;
+}
+
 int local_check_expiry(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
   struct merge *m = merge_of(write_view_engine(v));
   const struct merge_key k = {.database = database_of_ns(ns), .key = {key, klen}};
   struct collection c;
   if (!merge_rule_has_elements(merge_rule_of(&m->state, k.key).kind)) return DW_OK;
+  if (m->expiring > EXPIRED_AT_ONCE) return DW_CONFLICT;
   int rc = open_map(&(struct local){.m = m, .view = v}, &k, &c);
-  const uint64_t count = c.count;
+  if (rc == DW_OK && must_shrink(&c) && (rc = merge_record_key(&k, &m->record_key)) == DW_OK) {
+    merge_tasks_note_expiry(m);
+    rc = DW_CONFLICT;
+  }
+  if (rc == DW_OK) m->expiring += expiry_cost(&c);
   collection_close(&c);
-  if (rc) return rc == DW_WRONG_TYPE ? DW_OK : rc;
-  if (count > EXPIRED_AT_ONCE && (rc = merge_record_key(&k, &m->record_key)) == DW_OK) merge_tasks_note_expiry(m);
-  if (rc || count > EXPIRED_AT_ONCE || m->expiring > EXPIRED_AT_ONCE) return rc ? rc : DW_CONFLICT;
-  m->expiring += count;
-  return DW_OK;
+  return rc == DW_WRONG_TYPE ? DW_OK : rc;
 }
 
 int local_shrink_expired(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
@@ -123,10 +134,11 @@ int local_shrink_expired(struct merge *m, struct write_view *v, dw_batch *out, c
   int rc = collection_open(&f.c, &space, database_ns(k->database), k->key, merge_rule_type(rule));
   const bool shrinks = rc == DW_OK && deadline_passed(f.c.deadline_ms, now_ms);
   if (shrinks && has_ttl(&m->record) && !merge_record_has_expired(&m->record)) rc = merge_key_update(m, v, out, k, &u);
-  for (; rc == DW_OK && shrinks && f.c.count > EXPIRED_AT_ONCE && m->expiring < EXPIRED_AT_ONCE; m->expiring++) {
+  while (rc == DW_OK && shrinks && must_shrink(&f.c) && m->expiring < EXPIRED_AT_ONCE) {
     m->fields.len = 0;
     if ((rc = map_at(&f.c, f.c.count - 1, &last)) || (rc = append_slice(&m->fields, last.field))) break;
     field.field = buf_slice(&m->fields);
+    m->expiring += 1 + (k->key.n + field.field.n) / BYTES_PER_RECORD;
     if ((rc = merge_key_load(m, v, &field)) == DW_OK) rc = merge_key_update(m, v, out, &field, &u);
     if (rc == DW_OK) rc = merge_change_field(&f, &space, &field, rule, &(struct merge_visible){0});
   }
@@ -136,6 +148,20 @@ int local_shrink_expired(struct merge *m, struct write_view *v, dw_batch *out, c
 
 /* ---- changes --------------------------------------------------------------------------------------- */
 
+/* Otherwise the whole value of a field that is older than the link would count as a step. */
+static int adopt_field(struct local *l, const struct merge_key *k) {
+  struct collection c;
+  struct map_entry old = {.found = false};
+  int rc = local_load(l, k);
+  if (rc || l->m->stored.len) return rc;
+  rc = collection_open(&c, &(struct keyspace){.log = l->view}, database_ns(k->database), k->key,
+                       merge_rule_type(merge_rule_of(&l->m->state, k->key)));
+  if (rc == DW_OK) rc = map_find(&c, k->field, &old);
+  if (rc == DW_OK && old.found) rc = update_field(l, *k, k->field, &old.value);
+  collection_close(&c);
+  return rc;
+}
+
 /* The commit has only the result. */
 static int increment_field(struct local *l, struct merge_key k, const struct changed_element *e) {
   const struct merge_rule rule = merge_rule_of(&l->m->state, k.key);
@@ -144,8 +170,8 @@ static int increment_field(struct local *l, struct merge_key k, const struct cha
   int64_t before = 0, after;
   k.field = e->field;
   k.has_field = true;
-  const int rc = local_load(l, &k);
-  if (rc) return rc;
+  int rc = merge_rows_ready(&l->m->state.settings, k.key) ? DW_OK : adopt_field(l, &k);
+  if (rc || (rc = local_load(l, &k))) return rc;
   merge_visible(&l->m->record, &rule, &shown);
   if (rule.kind == MERGE_HASH &&
       ((shown.exists && !counter_parse((const char *)shown.value, shown.vlen, &before)) ||

@@ -54,27 +54,10 @@ static int drop_overwritten(struct buf *entries, size_t from, size_t count) {
   return DW_OK;
 }
 
-/* Puts the pieces of each collection before its record, among the entries that begin at the offset `from`. */
-static int add_pieces(const struct wal_commit *c, uint64_t tag, struct buf *entries, size_t from) {
-  struct buf records = {0}, index = {0};
-  struct link_entry entry;
-  int rc = buf_append(&records, entries->data + from, entries->len - from);
-  if (rc == DW_OK) rc = merge_index_changes(c, tag, &index);
-  entries->len = from;
-  for (dw_bytes rest = link_bytes_of(&records); rc == DW_OK && link_entry_next(&rest, &entry);) {
-    if (merge_record_has_collection(entry.record))
-      rc = merge_each_change(&index, tag, entry.key, link_piece_append, entries);
-    if (rc == DW_OK) rc = link_entry_append(entries, &entry);
-  }
-  buf_free(&records);
-  buf_free(&index);
-  return rc;
-}
-
 int link_records_of_commit(const struct wal_commit *c, dw_lsn lsn, uint64_t tag, const struct link_prefixes *p,
                            const struct link_known *known, struct erasure_filter *erasures, struct buf *entries,
                            bool *rules_changed) {
-  bool has_records = false, is_echo = false, has_collections = false, erased;
+  bool has_records = false, is_echo = false, erased;
   const size_t from = entries->len;
   size_t count = 0;
   struct wal_op op;
@@ -97,11 +80,9 @@ int link_records_of_commit(const struct wal_commit *c, dw_lsn lsn, uint64_t tag,
     if (erased) continue;
     if ((rc = link_entry_append(entries, &entry))) return rc;
     count++;
-    has_collections = has_collections || (known->takes_pieces && merge_record_has_collection(entry.record));
   }
   if (rc != DW_NOT_FOUND) return rc;
   rc = count > 1 ? drop_overwritten(entries, from, count) : DW_OK;
-  if (rc == DW_OK && has_collections) rc = add_pieces(c, tag, entries, from);
   return rc || !count ? rc
                       : link_entry_append(entries, &(struct link_entry){{&(uint8_t){LINK_COMMIT_END_KEY}, 1}, {"", 1}});
 }

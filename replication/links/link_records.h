@@ -20,12 +20,10 @@ struct link_known {
   struct merge_filter *at_start;           /* its origin and its progress in LINK_HELLO */
   struct merge_filter *sent;               /* its origin and the last progress that it was sent; may be NULL */
   struct merge_disagreement *disagreement; /* the keys for which it has other rules, or NULL */
-  bool takes_pieces;
 };
 
 /* Appends the last record of each key of a commit that is within the prefixes and that the puller lacks, unless it
- * is erased. The changes of a collection with the rule `home` come before its record.
- * `tag` is the cluster's value tag. Sets *rules_changed if the commit may have changed a rule. */
+ * is erased. `tag` is the cluster's value tag. Sets *rules_changed if the commit may have changed a rule. */
 int link_records_of_commit(const struct wal_commit *, dw_lsn, uint64_t tag, const struct link_prefixes *,
                            const struct link_known *, struct erasure_filter *, struct buf *entries,
                            bool *rules_changed);

@@ -271,6 +271,7 @@ static void *run(void *arg) {
     r->generation = place.generation;
     const bool worked = r->link.paused || try_remotes(r, round);
     retry_ms = worked ? RETRY_MS : (unsigned)least(retry_ms + retry_ms / 2, RETRY_MAX_MS);
+    if (worked && r->memory.wanted.len && !r->link.paused) continue;
     rest(r, r->report.state == DW_LINK_STOPPED ? STOPPED_RETRY_MS : r->link.paused ? RETRY_MAX_MS : retry_ms);
   }
   r->report.state = DW_LINK_CONNECTING;

@@ -11,7 +11,7 @@
 #include "replication/client/reply_scan.h"
 #include "replication/links/link_compression.h"
 #include "replication/links/link_digest.h"
-#include "replication/links/link_records.h"
+#include "replication/links/link_pieces.h"
 #include "replication/links/link_settings.h"
 #include "replication/stream/rate_limit.h"
 #include "wal/base/hash.h"
@@ -292,7 +292,6 @@ static int take_hello(struct link_source *s, const void *message, size_t n, uint
   rate_limit_set(&s->limit, s->hello.bytes_per_s, now_ns);
   s->stage = WELCOMING;
   s->known.origin = s->hello.origin;
-  s->known.takes_pieces = s->hello.flags & LINK_TAKES_PIECES;
   s->export = (struct erasure_export){.puller = puller_cluster(s),
                                       .progress = s->hello.progress,
                                       .prefixes = link_merge_prefixes(&s->prefixes),
@@ -446,7 +445,8 @@ static int compare_range(struct link_source *s, struct link_message *m) {
 /* Opens a copy if the walk's record has a large collection that the puller lacks. */
 static int open_copy(struct link_source *s, const struct link_entry *entry) {
   struct slice key;
-  if (s->has_copied || !s->known.takes_pieces || !merge_record_has_collection(entry->record)) return DW_OK;
+  if (s->has_copied || !(s->hello.flags & LINK_TAKES_PIECES) || !merge_record_has_collection(entry->record))
+    return DW_OK;
   s->has_copied =
       link_bytes_equal(entry->key, s->hello.wanted) || (link_record_matches(&s->prefixes, entry->key, &key) &&
                                                         merge_filter_needs(s->known.at_start, key, entry->record));
@@ -521,6 +521,8 @@ static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
     rc = link_records_of_commit(&s->log.commit, s->log.at.lsn, s->log.batch.tag, &s->prefixes, &s->known,
                                 s->erasure_filter, &s->entries, &rules_changed);
     if (rc == DW_OK) rc = leave_out_if_direct(s, from, &before);
+    if (rc == DW_OK && s->hello.flags & LINK_TAKES_PIECES)
+      rc = link_pieces_add(s->e, &s->log.commit, s->log.batch.tag, &s->entries, from);
     if (rc || s->entries.len >= bytes || s->needs_follow) break;
   }
   if (rc && rc != DW_NOT_FOUND) return rc;

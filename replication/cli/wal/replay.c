@@ -335,7 +335,8 @@ static int check_outcome(const struct replay *r) {
   const bool is_dry_run = r->report.options->dry_run;
   if (r->report.owed)
     printf("%llu of the keys above lack writes with idempotency tokens. The replay %s these writes as done, so a "
-           "client's retry will not apply them. Apply them by hand, and do not run the replay again\n",
+           "client's retry will not apply them. Apply them by hand, unless a link has brought them back, and do not "
+           "run the replay again\n",
            (ull)r->report.owed, is_dry_run ? "would record" : "has recorded");
   if (r->doubtful) printf("Check the %llu keys or elements that are listed with \"cannot replay\"\n", (ull)r->doubtful);
   if (!r->doubtful && (!r->report.owed || is_dry_run)) return DW_OK;

@@ -58,7 +58,7 @@ static bool is_incomplete(struct replay_plan *plan, uint64_t ordinal, struct sli
   const struct replay_outcome *o = &plan->outcome[ordinal];
   const struct lost_collection *l =
       o->what == REPLAY_COLLECTION ? lost_collections_find(&plan->collections, key) : NULL;
-  return o->is_in_conflict || (l && (l->skipped || (l->type == VALUE_SPLIT && !l->replaces)));
+  return o->is_in_conflict || o->linked || (l && (l->skipped || (l->type == VALUE_SPLIT && !l->replaces)));
 }
 
 /* A commit without a token joins a group too, because it may move the group's data to another key. */

@@ -56,7 +56,7 @@ static void report_increment(struct replay_report *r, struct group_op *op, bool 
   r->same += !delta;
   r->left += delta && !op->write;
   r->written += op->write && r->options->dry_run;
-  if (delta && !op->write && !op->linked) replay_leave_to_operator(r, op);
+  if (delta && !op->write) replay_leave_to_operator(r, op);
   printf("add %" PRId64 " to ", delta);
   replay_print_key(r, op);
   if (!fits)

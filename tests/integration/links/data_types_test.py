@@ -27,6 +27,18 @@ def increments_of_fields_and_scores_add_up(a, b):
     await_replies((a, b), ["ZSCORE board contested"], [lost["contested"]["value"]])
 
 
+def an_increment_adds_to_a_value_that_is_older_than_the_link(a, b):
+    """The other keys get their records first, which usually takes longer than the pipeline."""
+    set_up(a, b)
+    for node in (a, b):
+        node.pipeline("HSET cart f 100", "ZADD board 100 m")
+    a.pipeline(*[("SET", f"a{n}", 1) for n in range(5000)])
+    a.pipeline(("DW.LINK", "ADD", b.name, b.address), "HINCRBY cart f 1", "ZINCRBY board 1 m")
+    pull(b, a)
+    exchange(a, b)
+    await_replies((a, b), ["HGET cart f", "ZSCORE board m"], ["101", "101"])
+
+
 def all_clusters_round_a_score_alike(a, b):
     draw = random.Random(1)
     link(a, b)
@@ -85,10 +97,14 @@ def a_home_holds_every_type(a, b, c):
 
 def large_collections_are_copied_in_parts(a, b, c):
     set_up(a, b, c)
-    a.pipeline(("RPUSH", "own:list", *range(20_000)), ("SADD", "own:set", *range(10_000)), "SET own:between 1")
+    a.pipeline(("RPUSH", "own:list", *[f"{n:200}" for n in range(20_000)]), ("SADD", "own:set", *range(10_000)), "SET own:between 1")
     link_both_ways(a, b)
     pull(c, b)
-    a.pipeline("COPY own:list own:copy", "RENAME own:set own:renamed", "LPOP own:copy", "SADD own:renamed new")
+    connections = links(b)["n1"]["connections"]
+    a.pipeline("RENAME own:set own:renamed", "SADD own:renamed new")
+    deliver(a, b)
+    assert links(b)["n1"]["connections"] == connections
+    a.pipeline("COPY own:list own:copy", "LPOP own:copy")
     assert_same(a, b, c)
     received = links(b)["n1"]["received_bytes"]
     a.call("RPUSH", "own:list", "one more")
@@ -112,16 +128,17 @@ def after_a_forced_move_the_whole_collection_of_the_new_home_wins(a, b):
 
 def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):
     def write(node):
-        node.pipeline("RPUSH own:jobs job", "HINCRBY cart tea 5", "ZINCRBY board 5 asha")
+        node.pipeline(("DW.ONCE", node.call("DW.TOKEN"), "INCR", "count"), "RPUSH own:jobs job", "HINCRBY cart tea 5", "ZINCRBY board 5 asha")
         deliver(node, b)
 
     link(a.start("--node-id", 1), b)
     file = diverge(a.stop(), successor, write)
     commands, expected = ["LLEN own:jobs", "HGET cart tea", "ZSCORE board asha"], [1, "5", "5"]
     await_replies([successor], commands, expected)
-    says(dabbawal("diverged", "replay", file, "--to", successor.resp), "3 collections have changes that cannot be replayed")
+    says(dabbawal("diverged", "replay", file, "--to", successor.resp, code=1), "3 collections have changes", "unless a link has brought them back")
     assert successor.pipeline(*commands) == expected
 
 
-play(a_replay_does_not_repeat_what_a_link_has_brought_back, increments_of_fields_and_scores_add_up, all_clusters_round_a_score_alike, a_home_holds_every_type, large_collections_are_copied_in_parts,
+play(an_increment_adds_to_a_value_that_is_older_than_the_link,
+     a_replay_does_not_repeat_what_a_link_has_brought_back, increments_of_fields_and_scores_add_up, all_clusters_round_a_score_alike, a_home_holds_every_type, large_collections_are_copied_in_parts,
      after_a_forced_move_the_whole_collection_of_the_new_home_wins)

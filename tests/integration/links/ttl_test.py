@@ -52,6 +52,15 @@ def a_longer_ttl_undoes_a_concurrent_expiry(a, b):
                   [["user", "105", "11"], ["1", "2"], ["x"], "1.5", 3000, 0, *[LATER] * len(keys)])
 
 
+def a_collection_that_exceeds_a_commit_expires(a, b):
+    link(a, b)
+    for part in range(6):
+        a.call("SADD", "tags", *[f"{part}-{n}" + "x" * 60_000 for n in range(100)])
+    with apart(a, b):
+        expire_now(a, "tags")
+    assert b.call("SADD", "tags", "new") == b.call("SCARD", "tags") == 1
+
+
 def a_key_that_begins_again_has_nothing_of_the_expired_one(a, b):
     link(a, b)
     a.pipeline("INCRBY count 100", "HINCRBY cart tea 5", "HSET cart old 1")
@@ -87,4 +96,4 @@ def concurrent_steps_keep_their_ttl(a, b):
 
 
 play(a_touch_changes_only_the_version_that_it_saw, a_longer_ttl_undoes_a_concurrent_expiry, a_key_that_begins_again_has_nothing_of_the_expired_one,
-     steps_that_a_new_start_has_cancelled_are_logged, concurrent_steps_keep_their_ttl)
+     a_collection_that_exceeds_a_commit_expires, steps_that_a_new_start_has_cancelled_are_logged, concurrent_steps_keep_their_ttl)
