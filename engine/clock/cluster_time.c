@@ -135,6 +135,13 @@ uint64_t cluster_time_last(dw_engine *e) {
   return last;
 }
 
+bool cluster_time_is_frozen(dw_engine *e) {
+  pthread_mutex_lock(&e->time->mu);
+  const bool frozen = e->time->frozen != 0;
+  pthread_mutex_unlock(&e->time->mu);
+  return frozen;
+}
+
 uint64_t cluster_time_estimate(dw_engine *e) {
   const uint64_t wall = e->env->ops->wall_ns(e->env), mono = engine_now_ns(e);
   pthread_mutex_lock(&e->time->mu);

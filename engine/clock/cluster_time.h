@@ -13,6 +13,7 @@ void cluster_time_destroy(dw_engine *);
 void cluster_time_begin(dw_engine *);
 /* Resumes a primary's frozen clock (time_freeze.h). Returns the time at which it was frozen, or 0 if it was not. */
 uint64_t cluster_time_resume(dw_engine *);
+bool cluster_time_is_frozen(dw_engine *);
 /* Reports that the log contains a block with this timestamp. */
 void cluster_time_seen(dw_engine *, uint64_t wall_ns);
 /* Reports the store's time bound: no block in the store is later than `upto`. */

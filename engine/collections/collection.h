@@ -45,7 +45,7 @@ struct keyspace {
   dw_snapshot *snapshot;
   int (*before_read)(const void *arg); /* may be NULL; if it returns an error, the read fails with that error */
   const void *arg;
-  bool shows_expired; /* with `log`: a key that has expired exists until it is deleted */
+  bool shows_expired; /* with `log` or `snapshot`: a key that has expired exists until it is deleted */
 };
 
 /* The records of a large collection that have changed since it was opened. See record_changes.h. */

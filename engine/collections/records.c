@@ -38,9 +38,10 @@ int keyspace_get(const struct keyspace *k, uint8_t ns, struct slice key, struct 
   struct copying to = {head, value};
   const int refused = k->before_read ? k->before_read(k->arg) : DW_OK;
   if (refused) return refused;
-  if (k->shows_expired) return write_view_get_expired(k->log, ns, key.data, key.n, copy_with_head, &to);
+  if (k->log && k->shows_expired) return write_view_get_expired(k->log, ns, key.data, key.n, copy_with_head, &to);
   if (k->log) return write_view_get_any(k->log, ns, key.data, key.n, copy_with_head, &to);
-  if (k->snapshot) return engine_snapshot_look(k->snapshot, ns, key.data, key.n, head, copy_value, &to);
+  if (k->snapshot)
+    return engine_snapshot_look_stored(k->snapshot, ns, key.data, key.n, k->shows_expired, head, copy_value, &to);
   const int rc = engine_point_look_any(k->point, ns, key.data, key.n, copy_value, &to);
   *head = engine_point_head(k->point);
   const int spent = engine_point_charge(k->point, rc ? 0 : value->len);

@@ -355,6 +355,9 @@ uint8_t engine_iter_type(const dw_iter *);
 /* Like engine_point_look_any, in a snapshot. Sets *head, which is all zero for a value without a header. */
 int engine_snapshot_look(dw_snapshot *, uint8_t ns, const void *key, size_t klen, struct value_head *head, engine_see_fn see,
                          void *arg);
+/* With `stored`, it also finds a key that has expired and is not deleted yet. */
+int engine_snapshot_look_stored(dw_snapshot *, uint8_t ns, const void *key, size_t klen, bool stored, struct value_head *head,
+                                engine_see_fn see, void *arg);
 
 /* Rises before and behind whatever may change what the store of the open engine has in NS_USERS: it is odd in between. So who has read
  * anything that came with such a change, or later, finds that it has risen. Valid until the engine is closed. */

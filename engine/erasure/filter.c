@@ -3,8 +3,11 @@
 
 #include <stdlib.h>
 
+#include "engine/collections/changes.h"
+#include "engine/collections/list.h"
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
+#include "engine/collections/zset.h"
 #include "engine/erasure/internal.h"
 #include "engine/erasure/log_search.h"
 #include "engine/format/features.h"
@@ -258,27 +261,48 @@ int erasure_filter_last(struct erasure_filter *f, struct slice key, struct last_
 
 /* ---- the kinds of data ----------------------------------------------------------------------------- */
 
-static int has_element(const struct keyspace *k, uint8_t ns, struct slice key, struct slice field, struct slice value,
-                       bool *stored) {
-  struct collection c;
+/* Returns DW_NOT_FOUND if the collection has nothing in the element's place. */
+static int compare_element(struct collection *c, const struct changed_element *e, bool *same) {
+  struct stream_entry item = {0};
   struct map_entry entry = {0};
-  int rc = collection_open(&c, k, ns, key, VALUE_BYTES);
-  if (rc == DW_OK) rc = map_find(&c, field, &entry);
-  *stored = rc == DW_OK && entry.found && slice_equal(entry.value, value);
-  collection_close(&c);
+  int rc;
+  if (c->type == VALUE_STREAM) {
+    rc = stream_find(c, e->entry.id, &item);
+    *same = rc == DW_OK && slice_equal(item.strings, e->entry.strings);
+  } else if (c->type == VALUE_LIST) {
+    const uint64_t index = (uint64_t)e->position - (uint64_t)list_first_position(c);
+    rc = index < c->count ? list_get(c, index, &entry.value) : DW_NOT_FOUND;
+    *same = rc == DW_OK && slice_equal(entry.value, e->value);
+  } else {
+    rc = map_find(c, e->field, &entry);
+    *same = rc == DW_OK && entry.found &&
+            (c->type == VALUE_ZSET ? zset_score_of(entry.value) == zset_score_of(e->value)
+                                   : slice_equal(entry.value, e->value));
+  }
   return rc;
 }
 
-int erasure_filter_is_stored(struct erasure_filter *f, uint8_t ns, struct slice key, const struct slice *field,
-                             const struct slice *value, bool *stored) {
+int erasure_filter_has_element(struct erasure_filter *f, const struct change *change, const struct changed_element *e,
+                               bool *stored) {
+  struct keyspace k = {0};
+  struct collection c = {0};
+  *stored = false;
+  int rc = dw_snapshot_create(f->e, NULL, &k.snapshot);
+  if (rc == DW_OK) rc = collection_open(&c, &k, change->ns, change->key, change->head.type);
+  if (rc == DW_OK && c.exists) rc = compare_element(&c, e, stored);
+  collection_close(&c);
+  dw_snapshot_destroy(k.snapshot);
+  return rc == DW_NOT_FOUND || rc == DW_WRONG_TYPE ? DW_OK : rc;
+}
+
+int erasure_filter_is_stored(struct erasure_filter *f, uint8_t ns, struct slice key, const struct slice *value,
+                             bool *stored) {
   struct keyspace k = {0};
   struct value_head head = {0};
   struct buf now = {0};
   int rc = dw_snapshot_create(f->e, NULL, &k.snapshot);
   if (rc == DW_OK) rc = keyspace_get(&k, ns, key, &head, &now);
-  *stored = rc == DW_OK && (!value || (!field && !head.type && slice_equal(buf_slice(&now), *value)));
-  if (rc == DW_OK && field && value && (head.type == VALUE_HASH || head.type == VALUE_SET))
-    rc = has_element(&k, ns, key, *field, *value, stored);
+  *stored = rc == DW_OK && (!value || (!head.type && slice_equal(buf_slice(&now), *value)));
   buf_free(&now);
   dw_snapshot_destroy(k.snapshot);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
@@ -292,7 +316,7 @@ int erasure_filter_snapshot_key(struct erasure_filter *f, uint8_t ns, struct sli
   int rc = judge(f, key, (struct data_age){.lsn = lsn + 1}, &j);
   *verdict = j.last && j.last->recorded_lsn > lsn ? j.verdict : DATA_KEPT;
   if (rc || *verdict != DATA_ERASED_UNLESS_STORED || !changes_follow) return rc;
-  rc = erasure_filter_is_stored(f, ns, key, NULL, NULL, &stored);
+  rc = erasure_filter_is_stored(f, ns, key, NULL, &stored);
   *verdict = stored ? DATA_KEPT : DATA_ERASED;
   return rc;
 }

@@ -44,11 +44,14 @@ static int judge_key(const struct commit_changes *x, struct slice key, enum eras
 }
 
 /* Returns DW_NOT_FOUND if that part of the current change is erased. A later commit then replaces or deletes it. */
-static int check_erased(const struct commit_changes *x, const struct slice *field, const struct slice *value) {
+static int check_erased(const struct commit_changes *x, const struct changed_element *element,
+                        const struct slice *value) {
+  struct erasure_filter *f = x->filter->erasures;
   bool shown = x->verdict == DATA_KEPT;
-  const int rc = x->verdict == DATA_ERASED_UNLESS_STORED
-                     ? erasure_filter_is_stored(x->filter->erasures, x->change.ns, x->change.key, field, value, &shown)
-                     : DW_OK;
+  int rc = DW_OK;
+  if (x->verdict == DATA_ERASED_UNLESS_STORED)
+    rc = element ? erasure_filter_has_element(f, &x->change, element, &shown)
+                 : erasure_filter_is_stored(f, x->change.ns, x->change.key, value, &shown);
   return rc || shown ? rc : DW_NOT_FOUND;
 }
 
@@ -156,7 +159,7 @@ static int next_collection(struct commit_changes *x, dw_change *out) {
 static int next_element(struct commit_changes *x, dw_change *out) {
   struct changed_element e;
   if (change_next_element(&x->change, &x->cursor, &e)) {
-    const int rc = e.state == ELEMENT_DELETED ? DW_OK : check_erased(x, &e.field, &e.value);
+    const int rc = e.state == ELEMENT_DELETED ? DW_OK : check_erased(x, &e, NULL);
     if (rc) return rc;
     *out = x->key;
     return describe_element(out, &e, &x->fields);

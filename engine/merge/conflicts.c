@@ -116,6 +116,23 @@ int merge_log_lost_steps(struct merge *m, struct write_view *v, dw_batch *out, i
   return log_text(m, v, out, here, &here, text, IS_DESCRIPTION);
 }
 
+bool merge_expired_only_here(struct merge *m, struct write_view *v) {
+  const uint64_t now_ms = write_view_now_ms(v);
+  if (!deadline_passed(m->record.deadline_ms, now_ms)) return false;
+  const uint64_t slowest_ms = merge_slowest_ms(write_view_engine(v), now_ms);
+  return slowest_ms && !deadline_passed(m->record.deadline_ms, slowest_ms);
+}
+
+int merge_log_visible(struct merge *m, struct write_view *v, dw_batch *out, struct merge_rule rule) {
+  const struct merge_entry here = {.origin = m->origin, .time = hybrid_clock_next(&m->clock, merge_write_ms(v))};
+  struct merge_visible shown;
+  merge_visible(&m->record, &rule, &shown);
+  struct merge_entry loser = shown.source ? *shown.source : here;
+  loser.value = shown.value;
+  loser.vlen = (uint32_t)shown.vlen;
+  return shown.exists ? merge_log_conflict(m, v, out, &loser, &here) : DW_OK;
+}
+
 static int ignore_value(void *arg, const struct value_head *head, const char *val, size_t n) {
   (void)arg, (void)head, (void)val, (void)n;
   return DW_OK;

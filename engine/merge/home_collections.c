@@ -218,7 +218,8 @@ int merge_each_change(const struct buf *index, uint64_t tag, dw_bytes record_key
 static int open_elements(struct merge_copy *copy, dw_snapshot *snapshot, const struct merge_key *k) {
   uint8_t end[COLLECTION_ID_BYTES + 1];
   struct collection c;
-  int rc = collection_open(&c, &(struct keyspace){.snapshot = snapshot}, database_ns(k->database), k->key, VALUE_BYTES);
+  int rc = collection_open(&c, &(struct keyspace){.snapshot = snapshot, .shows_expired = true},
+                           database_ns(k->database), k->key, VALUE_BYTES);
   if (rc == DW_OK && c.id_n) {
     const size_t n = records_stored_key(&c, (struct slice){&(uint8_t){UINT8_MAX}, 1}, end).n;
     rc = engine_snapshot_iter(snapshot, NS_ELEMENTS, &(dw_range){c.id, c.id_n, end, n}, true, &copy->it);

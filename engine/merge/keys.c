@@ -142,9 +142,12 @@ int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const
     return dw_fail(DW_INVALID, "the key %s is linked, so its value is limited to %u bytes",
                    merge_key_label(write_view_engine(v), k->key).text, DW_MAX_LINKED_VALUE_BYTES);
   const struct merge_rule rule = merge_rule_of(&m->state, k->key);
-  const struct merge_writer writer = merge_writer_of(m, v);
+  struct merge_writer writer = merge_writer_of(m, v);
   int rc = m->record.extended ? DW_OK : extend_record(m, k, rule, update);
-  const struct merge_update u = adapt_update(m, k, rule, *update);
+  struct merge_update u = adapt_update(m, k, rule, *update);
+  /* A key that another cluster had before it was linked loses to every version of the home. */
+  if (rule.kind == MERGE_HOME && rule.cluster != m->state.cluster && u.kind == MERGE_PUT && !m->stored.len)
+    writer.time = 1, u.moves = 0;
   const bool keeps_version = u.kind == MERGE_SET_DEADLINE || u.kind == MERGE_MARK_EXPIRED;
   /* The record may have come from a cluster that never had the tombstone. Under `prefer`, a later time does not help.
    */

@@ -1,5 +1,6 @@
 /* Turns the operations of a local write into updates of merge records, or refuses the write (merge.h). It looks only at
  * what the write logs, so it covers every API and every command. */
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write.h"
@@ -58,6 +59,16 @@ static int check_may_write(struct local *l, struct slice key) {
   const int rc = check_home(s, key);
   if (rc || !s->recovery.is_needed || merge_rule_of(s, key).kind != MERGE_HOME) return rc;
   return write_view_locking(l->view)->releases ? DW_OK : recovery_check(l->m, key, "write as a home");
+}
+
+/* A TTL would count from the time of the backup, so the other clusters would delete the key early. */
+static int check_clock_runs(struct local *l, const struct change *c) {
+  if (!c->head.deadline_ms || !cluster_time_is_frozen(l->m->engine) || write_view_locking(l->view)->releases)
+    return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "nothing was written: the key \"%s\" is linked and has a TTL, but a restore has frozen this "
+                 "cluster's clock; run `dabbawal go-on`",
+                 merge_printable(c->key).text);
 }
 
 /* Two clusters that raise 5 to 6 write equal values, so a rule that picks one would lose a step without a conflict. */
@@ -133,6 +144,8 @@ static int put_string(struct local *l, const struct merge_key *k, const struct c
     rc = merge_key_adopt(l->m, l->view, l->out, k);
   if (rc == DW_OK) rc = local_load(l, k);
   if (rc) return rc;
+  if (adds && merge_expired_only_here(l->m, l->view) && (rc = merge_log_visible(l->m, l->view, l->out, rule)))
+    return rc;
   if (adds)
     u.kind = MERGE_ADD, u.delta = l->note->delta;
   else if ((counts || only_ttl) && keeps_value(l, rule, c))
@@ -195,6 +208,7 @@ static int apply_change(struct local *l, const struct wal_commit *commit, const 
   int rc = c->kind == CHANGE_COLLECTION && c->old_ns ? delete_key(l, c->old_ns, c->old_key, DELETE_REQUESTED) : DW_OK;
   if (rc || !merge_is_linked(s, c->key)) return rc;
   if ((rc = check_may_write(l, c->key)) || (rc = merge_check_value(s, c->key, &c->head, NULL))) return rc;
+  if ((rc = check_clock_runs(l, c))) return rc;
   const struct merge_key k = {.database = database_of_ns(c->ns), .key = c->key};
   if (c->kind == CHANGE_STRING) return put_string(l, &k, c);
   if (merge_rule_of(s, c->key).kind != MERGE_HOME) return local_change_elements(l, &k, c);

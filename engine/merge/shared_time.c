@@ -1,4 +1,5 @@
 /* Keeps an engine's view of the time that linked clusters share (rules/linked_clock.h). exchange.h declares this. */
+#include "engine/clock/cluster_time.h"
 #include "engine/core/access.h"
 #include "engine/merge/state.h"
 #include "wal/base/service/clock.h"
@@ -9,6 +10,10 @@ void merge_note_time(dw_engine *e, uint64_t source, struct linked_time time) {
   pthread_mutex_lock(&m->clock_mu);
   linked_clock_note(&m->linked_clock, source, time, monotonic_ms);
   pthread_mutex_unlock(&m->clock_mu);
+}
+
+uint64_t merge_own_ms(dw_engine *e) {
+  return greatest(env_wall_ms(engine_env(e)), cluster_time_estimate(e) / 1000000u);
 }
 
 struct linked_time merge_time(dw_engine *e, uint64_t wall_ms) {

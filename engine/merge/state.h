@@ -186,7 +186,7 @@ struct merge {
   dw_lsn pending_lsn;            /* on a worker: stands for the commit's LSN. It is 0 in the leader */
   size_t record_bytes;           /* the size of the records that it has stored */
   uint64_t expiring;             /* the elements that the sweep's write deletes */
-  struct merge_content *content; /* for the next merge_incoming, or NULL */
+  struct merge_content *content; /* for the write's calls of merge_incoming, or NULL */
   struct merge_record record, incoming, joined, scratch;
   struct buf record_key, stored, encoded, fields;
   struct changed_fields unsaved; /* on a worker */
@@ -377,10 +377,13 @@ int merge_refuse_forgotten(const char *name, const char *forgotten); /* returns 
 
 /* ---- conflicts.c ----------------------------------------------------------------------------------- */
 
-/* These two concern the key that was loaded last. */
+/* These concern the key that was loaded last. */
 int merge_log_conflict(struct merge *, struct write_view *, dw_batch *out, const struct merge_entry *loser,
                        const struct merge_entry *winner);
 int merge_log_lost_steps(struct merge *, struct write_view *, dw_batch *out, int64_t amount);
+/* Returns true if the record's own TTL has passed here, but not in a cluster whose clock disagrees. */
+bool merge_expired_only_here(struct merge *, struct write_view *);
+int merge_log_visible(struct merge *, struct write_view *, dw_batch *out, struct merge_rule); /* if it has a value */
 int merge_delete_conflict(struct write_view *, dw_batch *out, uint64_t id); /* for erasure; leaves a gap in the ids */
 int merge_each_stored_conflict(dw_engine *, dw_conflict_fn, void *arg);     /* includes the erased ones */
 struct conflict_totals {

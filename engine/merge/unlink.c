@@ -143,6 +143,7 @@ static int check_relinkable(const struct merge_state *s, const struct merge_unli
   const struct slice prefix = slice_of_bytes(x->prefix);
   const struct merge_row *adds =
       find_rule(s, prefix, 1u << MERGE_COUNTER | 1u << MERGE_BOUNDED | 1u << MERGE_HASH | 1u << MERGE_ZSET);
+  const struct merge_row *home = find_rule(s, prefix, 1u << MERGE_HOME);
   *row = merge_rows_match(&s->settings, ROW_UNLINKED, prefix);
   if (!*row || (*row)->prefix_n != prefix.n)
     return dw_fail(DW_NOT_FOUND, "the prefix \"%s\" was not unlinked", merge_printable(prefix).text);
@@ -151,6 +152,11 @@ static int check_relinkable(const struct merge_state *s, const struct merge_unli
                    "nothing was done: the increments in the keys of the prefix \"%s\" would count twice if another "
                    "cluster still has them. Delete those keys in this cluster, and then use force",
                    merge_printable(row_prefix(adds)).text);
+  if (home && !(x->flags & DW_MERGE_FORCE))
+    return dw_fail(DW_INVALID,
+                   "nothing was done: keys of the prefix \"%s\" that their home has deleted would come back. Delete "
+                   "them in each cluster that is not the home, and then use force",
+                   merge_printable(row_prefix(home)).text);
   if ((*row)->number) return DW_OK;
   return dw_fail(DW_CONFLICT, "nothing was done: the prefix's merge records are still being deleted; try again soon");
 }

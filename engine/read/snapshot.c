@@ -249,15 +249,16 @@ int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out)
   return read_result(rc);
 }
 
-int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t klen, struct value_head *head,
-                         engine_see_fn see, void *arg) {
+int engine_snapshot_look_stored(dw_snapshot *s, uint8_t ns, const void *key, size_t klen, bool stored,
+                                struct value_head *head, engine_see_fn see, void *arg) {
   struct read_key k;
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   rc = handle_enter(&s->open_handle) ? DW_OK : over();
   if (rc == DW_OK) {
     struct split_string split;
-    struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = s->at.now_ms, .any_type = true, .split = &split};
+    struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = stored ? 0 : s->at.now_ms, .any_type = true,
+                               .split = &split};
     rc = withhold_check_read(s->at.e, ns);
     if (rc == DW_OK) rc = look_in(&s->at, &k, klen, &plain);
     *head = plain.head;
@@ -266,6 +267,11 @@ int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t kle
   }
   read_key_free(&k);
   return rc;
+}
+
+int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t klen, struct value_head *head,
+                         engine_see_fn see, void *arg) {
+  return engine_snapshot_look_stored(s, ns, key, klen, false, head, see, arg);
 }
 
 int dw_snapshot_iter(dw_snapshot *s, const dw_range *range, dw_iter **out) {

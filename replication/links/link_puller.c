@@ -228,10 +228,10 @@ static void begin_stream(struct link_puller *p, const dw_position *position) {
 }
 
 static void note_time(struct link_puller *p, struct linked_time time, uint64_t delay_ms) {
-  const uint64_t wall_ms = env_wall_ms(engine_env(p->opt.engine));
+  const uint64_t own_ms = merge_own_ms(p->opt.engine);
   if (time.ms) time.ms += delay_ms;
   if (time.own_ms) time.own_ms += delay_ms;
-  p->opt.report->clock_offset_ms = time.own_ms ? greatest(time.own_ms, wall_ms) - least(time.own_ms, wall_ms) : 0;
+  p->opt.report->clock_offset_ms = time.own_ms ? greatest(time.own_ms, own_ms) - least(time.own_ms, own_ms) : 0;
   merge_note_time(p->opt.engine, p->source_cluster, time);
 }
 

@@ -611,7 +611,8 @@ int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
   s->throttled = !allowance;
   s->at_end = false;
   if (rests) return DW_TIMEOUT;
-  const struct linked_time time = merge_time(s->e, env_wall_ms(engine_env(s->e))); /* as of now_ns */
+  struct linked_time time = merge_time(s->e, env_wall_ms(engine_env(s->e))); /* as of now_ns */
+  time.own_ms = merge_own_ms(s->e);
   if (s->stage != REFUSING && allowance && answer(s, allowance, now_ns, &m)) refuse(s);
   if (s->stage == REFUSING) {
     m = (struct link_message){

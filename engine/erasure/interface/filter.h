@@ -13,6 +13,8 @@
 #include "engine/collections/collection.h"
 #include "wal/format.h"
 
+struct change;
+struct changed_element;
 struct diverged_header;
 struct env;
 struct erasure_filter;
@@ -60,10 +62,12 @@ int erasure_filter_any_purged(struct erasure_filter *, dw_lsn, bool *any);
 /* Sets *purged if an erasure covers this commit's change of the key, and has stopped waiting for this node's readers.
  * Not even the name of the key may be given out then. The filter must have an engine. */
 int erasure_filter_is_purged(struct erasure_filter *, struct slice key, dw_lsn, bool *purged);
-/* For DATA_ERASED_UNLESS_STORED. With a field and a value, asks for that element of a hash or a set; with only a value,
- * for that string; with neither, for the key. */
-int erasure_filter_is_stored(struct erasure_filter *, uint8_t ns, struct slice key, const struct slice *field,
-                             const struct slice *value, bool *stored);
+/* These two are for DATA_ERASED_UNLESS_STORED. The first asks for a string with this value, or without one, for the
+ * key. */
+int erasure_filter_is_stored(struct erasure_filter *, uint8_t ns, struct slice key, const struct slice *value,
+                             bool *stored);
+int erasure_filter_has_element(struct erasure_filter *, const struct change *, const struct changed_element *,
+                               bool *stored);
 
 /* For a key in the snapshot at this LSN. If changes follow the snapshot, the store decides about a doubtful key, and
  * the verdict is never DATA_ERASED_UNLESS_STORED. */

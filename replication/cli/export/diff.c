@@ -25,7 +25,7 @@ typedef unsigned long long ull;
 struct diff {
   struct diff_source side[2];
   unsigned db;
-  uint64_t equal, different, only[2];
+  uint64_t equal, different, only[2], expired;
   struct load_progress progress;
 };
 
@@ -88,6 +88,8 @@ static int pass_unmatched_key(struct diff *d, struct listing l[2], int side) {
   if (!deadline_passed(diff_source_expiry(l[side].source, l[side].index), d->side[!side].now_ms)) {
     print_key(d, side == A ? "only in A" : "only in B", field(&l[side], DIGEST_KEY));
     d->only[side]++;
+  } else {
+    d->expired++;
   }
   return advance(&l[side]);
 }
@@ -187,6 +189,9 @@ static int summarize(const struct diff *d) {
   const bool equal = !d->different && !d->only[A] && !d->only[B];
   fprintf(stderr, "keys: %llu equal, %llu different, %llu only in A, %llu only in B\n", (ull)d->equal,
           (ull)d->different, (ull)d->only[A], (ull)d->only[B]);
+  if (d->expired)
+    fprintf(stderr, "%llu more keys have expired on only one side. If this persists, compare the clocks.\n",
+            (ull)d->expired);
   if (!equal && (d->side[A].changed || d->side[B].changed))
     fputs("The data was written to during the comparison, so some of these differences may be temporary.\n", stderr);
   return equal ? DIFF_EQUAL : DIFF_DIFFERENT;

@@ -57,6 +57,7 @@ static int code_of(const char *error, enum error_reason reason) {
   if (begins_with(error, "DROPPED")) return DW_DIVERGED;
   if (begins_with(error, "BEHIND")) return DW_STALE;
   if (begins_with(error, "NOCONSUMER")) return DW_NOT_FOUND;
+  if (begins_with(error, "CONFLICT")) return DW_CONFLICT;
   if (begins_with(error, "READONLY")) return DW_READ_ONLY;
   if (begins_with(error, "RESIDENCY")) return DW_RESIDENCY;
   if (reason == REASON_CLIENT_MEMORY) return DW_NO_MEMORY;

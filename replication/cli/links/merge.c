@@ -55,7 +55,7 @@ static int set_rule(struct cli_call *c) {
   for (size_t i = 0; i <= flag.also_count; i++)
     if (send_rule(c, i, true))
       return cli_fail(c->name, EXIT_RUNTIME,
-                      "no cluster was changed: %s\nTo move a home, or for a cluster with an older release, omit --also "
+                      "no cluster was changed: %s. To move a home, or for a cluster with an older release, omit --also "
                       "and --dry-run.",
                       dw_last_error());
   for (size_t i = 0; i <= flag.also_count && !flag.dry_run; i++)

@@ -180,14 +180,20 @@ static const char *rule_of(const struct region *r, const char *prefix, bool exac
 
 /* ---- checks ---------------------------------------------------------------------------------------- */
 
-/* The dry run of a home needs a known name. It also checks the name's syntax and the permission to change settings. */
+static int try_rule(const struct region *r, const char *kind) {
+  char rule[128];
+  snprintf(rule, sizeof rule, "%s:%s", kind, job.name);
+  return ask(r, WORDS("DW.MERGE", "SET", "\1a prefix without keys", rule, "DRYRUN"));
+}
+
+/* Both rules check the name's syntax and the permission to change settings. Only `home` needs a known name. */
 static int check_name(struct region *r) {
-  char home[128];
-  snprintf(home, sizeof home, "home:%s", job.name);
   if (!r->incarnation[0]) return REFUSE("%s runs an older release; upgrade it first", r->nodes);
-  const int rc = ask(r, WORDS("DW.MERGE", "SET", "\1a prefix without keys", home, "DRYRUN"));
+  int rc = try_rule(r, "prefer");
+  if (rc) return rc;
+  rc = try_rule(r, "home");
   r->knows_name = rc == DW_OK && r->knows_others;
-  return rc && strstr(dw_last_error(), "knows no cluster named") ? DW_OK : rc;
+  return rc == DW_INVALID ? DW_OK : rc;
 }
 
 static int check_new_cluster(void) {
@@ -447,6 +453,7 @@ static int run_steps(void) {
   if (rc == DW_OK && job.replaces && !n->knows_others)
     rc = change(n, WORDS("DW.MERGE", "REPLACE", job.name, n->incarnation),
                 "refuse home writes and sales until it has caught up");
+  if (rc == DW_OK && job.replaces) rc = change(n, WORDS("DW.GOON"), "resume key expiry, if a restore has frozen it");
   if (rc || (rc = copy_rules())) return rc;
   EACH_OTHER(r) if ((rc = connect_to(n, r, &r->shared))) return rc;
   EACH_OTHER(r) {

@@ -310,6 +310,7 @@ int lost_collections_add(struct lost_collections *all, const struct change *c, u
     return DW_OK;
   }
   if (c->replaces ? !c->whole && !take_renamed(all, l, c) : linked && counts_twice(m)) {
+    l->may_return |= linked;
     skip(l, c);
     return DW_OK;
   }

@@ -17,6 +17,7 @@ struct lost_collection {
   bool sets_expiry; /* the file changes the expiry time */
   uint64_t deadline_ms, count;
   uint64_t skipped;            /* the number of commands that cannot be repeated fully */
+  bool may_return;             /* a link may bring some of them back */
   uint64_t skipped_operations; /* bit n stands for the collection_operation n */
   struct treap_node *elements;
 };

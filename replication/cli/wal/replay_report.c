@@ -158,7 +158,7 @@ static void report_skipped(struct replay_report *r, const struct group_op *op) {
   printf(": cannot fully replay %llu commands:", (ull)l->skipped);
   for (unsigned i = 0; i < 64; i++)
     if (l->skipped_operations >> i & 1) printf(" %s", collection_operation_name((enum collection_operation)i));
-  putchar('\n');
+  puts(l->may_return ? "; a linked cluster may have them" : "");
 }
 
 void replay_report_collection(struct replay_report *r, struct group_op *op, const struct resp_reader *type) {
@@ -192,7 +192,7 @@ void replay_report_collection(struct replay_report *r, struct group_op *op, cons
   if (skipped)
     printf("skipped, %s\n", skipped);
   else if (!changes)
-    printf("nothing to do\n");
+    printf("%s\n", l->skipped ? "skipped" : "nothing to do");
   else
     printf("%s%s\n", r->options->dry_run ? "would be " : "",
            !op->there    ? "created"

@@ -7,7 +7,9 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/links")
 from linked import apart, exchange, link, set_up
 from markers import Markers, await_complete, deliver, erase, erasures, pass_tolerance, pull
-from scenes import play
+from nodes import dabbawal
+from processes import await_
+from scenes import play, says
 
 
 def every_type_is_erased_in_both_clusters(a, b):
@@ -58,5 +60,19 @@ def increments_from_a_source_that_never_pulls_are_reported(source, puller):
     assert [erasure["kept_keys"] for erasure in erasures(puller)] == [1, 1], erasures(puller)
 
 
-play(every_type_is_erased_in_both_clusters, a_link_does_not_send_an_erased_value_whose_ttl_has_changed,
+def the_feed_has_what_is_written_during_an_erasure(a, b):
+    link(a, b)
+    commands = ["ZADD board 1 {}1", "HSET cart {}2 1", "RPUSH own:list {}3", "XADD own:stream * f {}4"]
+    a.pipeline(*[command.format("erased") for command in commands])
+    exchange(a, b)
+    dabbawal("consumer", "create", a.resp, "reader")  # it holds the log
+    with apart(a, b):
+        for command in commands:
+            erase(a, command.split()[1])
+        a.pipeline(*[command.format("kept") for command in commands])
+    await_("the cleaning", lambda: all(erasure["state"] in ("purging", "complete") for erasure in erasures(a)))
+    says(dabbawal("feed", a.resp, "--no-follow", "--consumer", "reader"), "kept1", "kept2", "kept3", "kept4")
+
+
+play(the_feed_has_what_is_written_during_an_erasure, every_type_is_erased_in_both_clusters, a_link_does_not_send_an_erased_value_whose_ttl_has_changed,
      a_concurrent_ttl_change_that_keeps_the_name_is_reported, increments_from_a_source_that_never_pulls_are_reported)

@@ -146,6 +146,15 @@ def a_mesh_sends_a_change_once_and_goes_around_a_broken_link(a, b, c):
     assert relayed_of(100) >= 100
 
 
-play(a_twin_has_no_rights_until_it_is_declared_the_replacement, a_restore_from_before_the_link_does_not_count_its_stock_twice, a_trial_link_can_be_undone,
+def a_key_from_before_the_link_loses_to_its_home(a, b, c):
+    link(a, c)
+    a.pipeline("RPUSH own:jobs new", "SET own:name home")
+    set_up(b, rules={})
+    b.pipeline("RPUSH own:jobs done", "SET own:name other", "SET own:extra kept")
+    dabbawal("link", "join", b.resp, b.name, a.resp)
+    await_replies((a, b, c), ["LRANGE own:jobs 0 -1", "MGET own:name own:extra"], [["new"], ["home", "kept"]])
+
+
+play(a_key_from_before_the_link_loses_to_its_home, a_twin_has_no_rights_until_it_is_declared_the_replacement, a_restore_from_before_the_link_does_not_count_its_stock_twice, a_trial_link_can_be_undone,
      a_cluster_that_returns_deletes_nothing_elsewhere, a_restore_does_not_wait_for_a_cluster_that_has_unlinked_the_prefix,
      a_link_does_not_link_a_stranger_at_its_address, an_empty_replacement_waits_before_its_first_link_connects, a_mesh_sends_a_change_once_and_goes_around_a_broken_link)

@@ -4,8 +4,8 @@
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import apart, await_replies, conflicts, link
-from nodes import dabbawal
+from linked import apart, await_replies, conflicts, exchange, link, link_both_ways, set_up
+from nodes import dabbawal, faked_clock
 from processes import await_
 from scenes import play, says
 
@@ -95,5 +95,63 @@ def concurrent_steps_keep_their_ttl(a, b):
                   [["5", "2"], ["g", "2"], LATER, LATER, LATER])
 
 
-play(a_touch_changes_only_the_version_that_it_saw, a_longer_ttl_undoes_a_concurrent_expiry, a_key_that_begins_again_has_nothing_of_the_expired_one,
+def restart_with_clock(node, offset):
+    node.stop().env = faked_clock(FAKETIME=offset)
+    node.start()
+
+
+def what_a_fast_clock_replaces_is_logged(a, b):
+    link(a, b)
+    a.pipeline("HSET cart tea 1", "ZADD board 2.5 ravi", "INCRBY count 7", *[f"EXPIRE {key} 1800" for key in ("cart", "board", "count")])
+    exchange(a, b)
+    restart_with_clock(b, "+1h")
+    exchange(a, b)
+    b.pipeline("HSET cart rice 3", "ZADD board 1 asha", "INCR count")
+    assert {(lost["key"], lost["value"]) for lost in conflicts(b)} == {("cart", "1"), ("board", "2.5"), ("count", "7")}, conflicts(b)
+    for lost in conflicts(b):
+        dabbawal("conflicts", "restore", b.resp, lost["id"])
+    await_replies((a, b), ["HMGET cart tea rice", "ZRANGE board 0 -1", "GET count"], [["1", "3"], ["asha", "ravi"], "7"])
+
+
+def both_report_a_cluster_that_keeps_the_time_of_a_corrected_clock(a, b):
+    link(a, b)
+    a.call("SET", "session", 1, "EX", 600)
+    exchange(a, b)
+    restart_with_clock(b, "+1h")
+    b.set("key", 1)
+    restart_with_clock(b, "+0")
+    for node in (a, b):
+        await_("the finding", lambda node=node: "link-clock" in dabbawal("status", node.resp, "--json", code=None))
+    says(dabbawal("diff", a.resp, b.resp, "--prefix", "session"), "1 more keys have expired on only one side")
+
+
+def a_cluster_with_a_fast_clock_passes_a_collection_on(a, b, c):
+    link(a, b)
+    a.pipeline(("RPUSH", "own:list", *range(100)), "EXPIRE own:list 1800")
+    exchange(a, b)
+    restart_with_clock(b, "+1h")
+    exchange(a, b)
+    set_up(c)
+    link_both_ways(b, c)
+    exchange(b, c)
+    assert [node.call("LLEN", "own:list") for node in (a, b, c)] == [100, 0, 100]
+
+
+def a_frozen_clock_gives_no_linked_key_a_ttl(a, b, restored):
+    link(a, b)
+    a.call("SET", "old", 1, "EX", 1800)
+    dabbawal("backup", url := f"file://{a.processes.dir}/archive", "--from", a.resp)
+    a.kill()
+    dabbawal("restore", url, restored.dir)
+    restored.start().pipeline("SET plain 1", "HSET cart tea 1")
+    for command in ("SET session 1 EX 60", "EXPIRE plain 60", "EXPIRE cart 60"):
+        says(restored.ask(*command.split()), "dabbawal go-on")
+    dabbawal("link", "replace", restored.resp, a.name, b.resp)
+    restored.call("SET", "session", 1, "EX", 60)
+    await_replies([b], ["MGET session plain"], [["1", "1"]])
+
+
+play(both_report_a_cluster_that_keeps_the_time_of_a_corrected_clock,
+     what_a_fast_clock_replaces_is_logged, a_cluster_with_a_fast_clock_passes_a_collection_on, a_frozen_clock_gives_no_linked_key_a_ttl,
+     a_touch_changes_only_the_version_that_it_saw, a_longer_ttl_undoes_a_concurrent_expiry, a_key_that_begins_again_has_nothing_of_the_expired_one,
      a_collection_that_exceeds_a_commit_expires, steps_that_a_new_start_has_cancelled_are_logged, concurrent_steps_keep_their_ttl)
