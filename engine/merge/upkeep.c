@@ -27,9 +27,9 @@ struct merge_upkeep {
   uint64_t collected; /* the progress_hash when the last pass began, or 0 if another pass is needed */
   struct merge_state state;
   struct merge_origin origin;
-  uint64_t now_ms;  /* expiry_ms when the step began */
-  bool lacks_state; /* `state` is not from this epoch. Only the job uses this */
+  uint64_t now_ms; /* expiry_ms when the step began */
   struct merge_record record;
+  bool lacks_state; /* `state` is not from this epoch. Only the job uses this */
 
   bool adopting, at_end;
   struct merge_row linked; /* the ROW_LINKED whose keys are being adopted, or the ROW_UNLINKED whose records go */
@@ -41,8 +41,8 @@ struct merge_upkeep {
   struct slice unfinished; /* in `chosen` */
 
   struct merge_rows absence; /* stability.h */
-  bool aged;                 /* the write must store it */
   struct merge_rows pullers; /* as for merge_announce_support */
+  bool aged;                 /* the write must store `absence` */
   bool announces;
 };
 

@@ -57,18 +57,17 @@ struct link_source {
 
   struct commit_source log;
   struct erasure_filter *erasure_filter;
-  bool caught_up;               /* it has taken all commits that the last read of the log knew of */
   struct merge_summary summary; /* its progress may be sent once the puller has the commits up to summary_lsn */
   dw_lsn summary_lsn;
   dw_lsn changed_lsn; /* of the last commit taken that may have changed the summary or the erasures */
   uint64_t skipped;   /* the hash of the summary's `skipped` when the puller was welcomed */
-  bool summary_unsent;
   uint64_t summary_ns;
   struct buf sent_progress;
   struct buf erasures; /* entries that wait, like the progress, until the puller has the commits up to summary_lsn */
   struct erasure_export export;
   dw_lsn purged_lsn; /* of this node, when check_purged last looked */
-  bool sent_end;     /* the last message reported the end of the log */
+  bool summary_unsent;
+  bool sent_end; /* the last message reported the end of the log */
 
   struct buf needs, commit_needs; /* of the commits that were left out since the last message, and of one commit */
   bool needs_follow;              /* they belong to the next message, and this one ends at the next field */
@@ -79,6 +78,7 @@ struct link_source {
   struct rate_limit limit;
   struct rate_share share;
   uint64_t sent_ns;
+  bool caught_up; /* it has taken all commits that the last read of the log knew of */
   bool throttled; /* the bandwidth limit holds back the next message */
   bool at_end;    /* the last call reached the end of the log, so the next one waits */
 
