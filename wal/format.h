@@ -122,7 +122,7 @@ struct block_need {
 uint32_t block_features_known(void); /* the features of this release */
 /* Returns the features' names, separated by ", ". A feature of a newer release is named by its bit, as in "bit-9". */
 struct feature_names {
-  char text[256];
+  char text[384];
 };
 struct feature_names block_feature_names(uint32_t features);
 
