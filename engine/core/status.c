@@ -285,7 +285,7 @@ static void fill_status(dw_engine *e, dw_status *s, size_t size) {
     s->format_reads = engine_reads(e);
   }
   if (size >= offsetof(dw_status, features) + sizeof s->features)
-    snprintf(s->features, sizeof s->features, "%s", block_feature_names(engine_features(e)).text);
+    snprintf(s->features, sizeof s->features, "%.255s", block_feature_names(engine_features(e)).text);
   EACH_MODULE(m) if (m->status) m->status(e, s, size);
   if (size >= offsetof(dw_status, measured_bytes) + sizeof s->measured_bytes) sweep_status(e, s);
   if (size >= offsetof(dw_status, archive_error) + sizeof s->archive_error) archiving_status(e, s, size);
