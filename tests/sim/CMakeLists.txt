@@ -71,6 +71,10 @@ dw_sim_test(long_writes_feed 65000001 ${collection_seeds})
 dw_sim_test(links 70000001 ${link_seeds})
 math(EXPR rule_seeds "(${link_seeds} + 3) / 4")
 dw_sim_test(links_rule_changes 75000001 ${rule_seeds})
+# The seeds from 140000000 on use all types. From 145000000 on, clusters are also rebuilt, copied and unlinked.
+math(EXPR type_seeds "(${link_seeds} + 5) / 6")
+dw_sim_test(links_types 140000001 ${type_seeds})
+dw_sim_test(links_lives 145000001 ${rule_seeds})
 # In these two, one cluster keeps a tombstone that the others have dropped.
 dw_sim_test(links_preferred_tombstone 70000994 1)
 dw_sim_test(links_resolved_tombstone 70004033 1)
@@ -89,6 +93,7 @@ if(replays)
   dw_sim_test(regions_replay 30005001 ${member_replays} --twice)
   dw_sim_test(erasure_replay 130005001 3 --twice)
   dw_sim_test(links_replay 70005001 ${member_replays} --twice)
+  dw_sim_test(links_lives_replay 145005001 3 --twice)
 endif()
 
 # The mutants need the objects, not the flags of a sanitizer.

@@ -349,7 +349,8 @@ struct sim_stats {
       acks_changes, mode_changes, promoted_pending, promoted_removed, region_losses, reductions, region_returns,
       region_promotions, reduced_writes, region_writes, keys_deleted, survivals, collection_writes, cleaned,
       feed_comparisons, feed_undos, feed_snapshots, linked_writes, linked_conflicts, linked_sales, linked_snapshots,
-      linked_failovers, linked_lost, linked_restores, transfers, transfers_committed, callers_died, resolved,
+      linked_failovers, linked_lost, linked_restores, linked_rebuilds, linked_twins, linked_unlinks,
+      transfers, transfers_committed, callers_died, resolved,
       erasures, erasures_acked, erasures_complete, erasure_rewrites,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };

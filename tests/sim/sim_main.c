@@ -30,7 +30,8 @@ static void usage(FILE *to) {
               "Seeds from 80000000 to 89999999 move money between three clusters with two-phase commit.\n"
               "Seeds from 110000000 to 119999999 have voters that cannot be promoted.\n"
               "Seeds from 120000000 to 129999999 run two-phase commit while clusters lose history or a site.\n"
-              "Seeds from 130000000 to 139999999 erase keys.\n");
+              "Seeds from 130000000 to 139999999 erase keys.\n"
+              "Seeds from 140000000 to 149999999 run linked clusters with all types, rebuilds, twins and unlinking.\n");
 }
 
 static double seconds(void) {
@@ -42,7 +43,8 @@ static double seconds(void) {
 /* Returns a hash of all that happened. */
 static uint64_t run_world(uint64_t seed, bool trace, struct sim_stats *sum) {
   static struct world w;
-  if (seed - LINKS_FIRST_SEED < LINKS_SEEDS) return links_run(seed, trace, sum);
+  if (seed - LINKS_FIRST_SEED < LINKS_SEEDS || seed - LINKS_TYPES_SEED < LINKS_SEEDS)
+    return links_run(seed, trace, sum);
   if (seed - TWO_PHASE_FIRST_SEED < TWO_PHASE_SEEDS || seed - DISASTER_FIRST_SEED < TWO_PHASE_SEEDS)
     return two_phase_run(seed, trace, sum);
   world_run(&w, seed, trace, sum);
@@ -123,9 +125,10 @@ static void report(const struct sim_stats *s, double took) {
   if (s->linked_writes) {
     printf(
         "linked clusters: %llu writes, %llu conflicts, %llu sales; %llu snapshots, %llu failovers, %llu commits lost, "
-        "%llu restores\n",
+        "%llu restores, %llu rebuilds, %llu twins, %llu unlinkings\n",
         (ull)s->linked_writes, (ull)s->linked_conflicts, (ull)s->linked_sales, (ull)s->linked_snapshots,
-        (ull)s->linked_failovers, (ull)s->linked_lost, (ull)s->linked_restores);
+        (ull)s->linked_failovers, (ull)s->linked_lost, (ull)s->linked_restores, (ull)s->linked_rebuilds,
+        (ull)s->linked_twins, (ull)s->linked_unlinks);
     return;
   }
   printf("crashes %llu, power cuts %llu, disks lost %llu, failovers %llu, starts %llu; disk errors %llu, rotten "

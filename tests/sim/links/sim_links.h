@@ -14,10 +14,13 @@
 #include "wal/base/minmax.h"
 
 #define LINKS_FIRST_SEED 70000000u
-#define LINKS_SEEDS 10000000u
+#define LINKS_TYPES_SEED 140000000u /* from here on, clients use lists, sorted sets and more TTLs */
+#define LINKS_LIVES_SEED 145000000u /* from here on, clusters are also rebuilt, copied and unlinked */
+#define LINKS_SEEDS 10000000u       /* from each of the first two */
 
 #define CLUSTERS 3u
-#define MAX_LINKS 12u
+#define MAX_LINKS 17u /* with those of a twin */
+#define FIRST_WALL_NS (1700000000 * SEC)
 #define DAY (24 * 3600 * SEC)
 
 /* A key is "k", its group's letter, its rule's letter and a digit. A link carries one group of keys, or both. */
@@ -29,13 +32,18 @@
 #define BALLAST_KEYS 300u     /* more than one range of a snapshot */
 #define REQUEST_KEY "request" /* is not linked; each client's commit puts the number of its request there */
 
-/* What has one merge record: a string, a field of a hash or a member of a set. */
+/* What has one merge record: a string, a list, or an element of a hash, set or sorted set. */
 struct item {
   char key[KEY_BYTES + 1], field; /* `field` is 0 for a string */
   unsigned group;
   enum merge_rule_kind rule;
-  bool resets;  /* a counter that is also set and deleted */
-  bool expires; /* a counter with TTLs. The model does not predict its value, but all clusters must agree on it */
+  bool counts; /* it takes increments */
+  bool resets; /* it counts, and is also set and deleted */
+  bool
+      expires; /* a counter or an element with TTLs. The model does not predict it, but all clusters must agree on it */
+  bool touched;   /* a string that takes EXPIRE and PERSIST */
+  bool is_frozen; /* clients leave it alone while its rule changes */
+  bool is_list;   /* the model takes each change for a put of the list's digest */
 };
 
 /* A set of one item's writes, by index. */
@@ -47,9 +55,10 @@ enum write_kind {
   DELETE,
   REMOVE, /* a delete that loses to any concurrent write: an expiry, or the removal of a member */
   INCREMENT,
-  SET_TTL, /* of a counter */
+  SET_TTL,
   DELETE_RANGE,
-  DELETE_COLLECTION
+  DELETE_COLLECTION,
+  CHANGE_LIST
 };
 
 struct change {
@@ -62,10 +71,13 @@ struct change {
 struct model_write {
   enum write_kind kind;
   unsigned cluster;
+  uint64_t origin;
+  dw_lsn lsn;
   int64_t number;
   uint64_t deadline_ms;
   uint64_t earliest_ms, latest_ms; /* the bounds of its hybrid time */
   write_set past;                  /* the writes that its cluster had when it made this one */
+  bool is_undoable;                /* an expiry that a concurrent SET_TTL undoes */
   bool logged;                     /* as a conflict, in any cluster */
   bool promised;                   /* an acknowledged sale, which only a restore may lose */
 };
@@ -85,6 +97,7 @@ struct commit {
   uint64_t epoch;
   dw_lsn lsn;
   write_set has[ITEMS];
+  struct commit *last_linked; /* the commit before the last unlinking, or NULL */
 };
 
 #define BACKUP_FILES 8u
@@ -105,6 +118,7 @@ struct machine {
   dw_engine *e; /* NULL: it is down */
   uint64_t id, mono_base;
   dw_history_gap gap; /* for its next start */
+  struct link_mesh mesh;
 };
 
 struct cluster {
@@ -113,12 +127,18 @@ struct cluster {
   char name[2];
   unsigned groups, writes; /* masks of the groups that it links, and of those that it writes */
   int64_t clock_offset_ns;
-  struct machine machines[2], *primary, *follower;
+  int64_t most_offset_ns; /* of the time by which it expires keys, which can be ahead of its clock */
+  struct machine *primary, *follower;
   bool has_follower;
   uint64_t down_until, follower_stalled_until;
   struct backup backup;
 
-  struct commit *head, *newest; /* of its log, and of all its histories */
+  bool was_replaced; /* its name has had another incarnation */
+  bool was_unlinked;
+  bool lacks_rights; /* it was rebuilt and has merged nothing, or must know that it is a twin */
+  unsigned unlinked; /* the mask of the groups that it has unlinked, until their keys have records again */
+
+  struct commit *head, *newest; /* of its log, and of all histories with its name. A twin leaves the second NULL */
   uint32_t unprinted;           /* the items whose new records the trace has not shown yet */
   dw_lsn checked_lsn;
   uint64_t next_conflict;
@@ -139,11 +159,14 @@ struct linked_link {
   uint64_t cut_until, retry_at;
   struct link_change *change; /* of its settings, while that is in progress */
   struct link_report report;
+  struct link_memory memory;
   struct link_puller *puller;
   struct link_source *source;
   bool answering;
   struct message *requests, *answers;
   struct commit *snapshot; /* the source's commit at its last snapshot */
+  bool is_refused;         /* its source is a twin, and it has stopped for that reason */
+  bool must_refuse;        /* its source is a twin, and the puller must know that */
 };
 
 #define MAX_REQUESTS 2048u
@@ -156,9 +179,10 @@ struct linked_world {
   const char *topology;
   dw_options options;
   unsigned steps, write_ppm, fault_ppm, collect_ppm, value_bytes, filler_bytes, busy_items;
-  bool cuts, restarts, lost_tails, restores, absence, late_join, ballast;
+  bool cuts, restarts, lost_tails, restores, absence, late_join, ballast, may_rebuild;
 
   struct cluster clusters[CLUSTERS];
+  struct cluster twin; /* has the name and the index of another cluster. It exists while `w` is set */
   struct linked_link links[MAX_LINKS];
   unsigned links_n;
   uint64_t machines;
@@ -170,21 +194,39 @@ struct linked_world {
   unsigned requests_n, home_moves;
   int64_t last_value;
   uint64_t latest_ms, commits;
-  bool linked, removed_link;
+  bool linked, removed_link, changed_family, forced_move;
+  /* A cluster was replaced while it ran, or has unlinked its keys. One that only pulls may have got its last steps and
+   * folds, and cannot pass them on. */
+  bool sums_were_abandoned;
+  bool has_two_homes; /* a home was moved by force, or has unlinked its keys. So its writes can be concurrent */
   /* A cluster may have written without something that another had already collected as garbage. The winner of a
    * conflict can then differ from the rule's. */
   bool collected_early;
 };
 
 static inline bool links_change_rules(const struct linked_world *w) {
-  return w->seed >= 75000000;
+  return w->seed >= 75000000 && w->seed < LINKS_TYPES_SEED;
+}
+
+static inline bool links_change_lives(const struct linked_world *w) {
+  return w->seed >= LINKS_LIVES_SEED;
+}
+
+static inline bool links_have_all_types(const struct linked_world *w) {
+  return w->seed >= LINKS_TYPES_SEED && (!links_change_lives(w) || w->seed % 4 < 2);
 }
 
 static inline bool links_send_time(const struct linked_world *w) {
   return w->seed % 2 == 0 || links_change_rules(w);
 }
 
+#define EACH_CLUSTER(c, w) for (struct cluster * (c) = (w)->clusters; (c) < (w)->clusters + CLUSTERS; (c)++)
+#define EACH_LINK(l, w) for (struct linked_link * (l) = (w)->links; (l) < (w)->links + (w)->links_n; (l)++)
+
 /* sim_links_world.c */
+void links_work(struct linked_world *, unsigned steps, bool faults);
+void links_heal(struct linked_world *);
+void links_settle(struct linked_world *);
 uint64_t links_run(uint64_t seed, bool trace, struct sim_stats *); /* returns a hash of all that happened */
 void links_trace(struct linked_world *, const struct cluster *, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
@@ -192,6 +234,11 @@ _Noreturn void links_violation(struct linked_world *, const struct cluster *, co
                                ...) __attribute__((format(printf, 4, 5)));
 #define MUST(c, call)                                                                                                  \
   ((call) == DW_OK ? (void)0 : links_violation((c)->w, c, "no unexpected error", "%s: %s", #call, dw_last_error()))
+
+/* sim_links_lives.c */
+void lives_run_twin(struct linked_world *);
+void lives_unlink(struct linked_world *);
+void lives_change_family(struct linked_world *);
 
 /* sim_links_cluster.c */
 void cluster_create(struct cluster *);
@@ -210,21 +257,31 @@ void cluster_start(struct cluster *);
 void cluster_fail_over(struct cluster *);
 void cluster_back_up(struct cluster *);
 void cluster_restore(struct cluster *);
+void cluster_rebuild(struct cluster *);
+void cluster_copy(struct cluster *twin, struct cluster *original); /* from the original's backup */
+void cluster_secure(struct cluster *); /* logs what is queued, so that only a restore can lose it */
+void cluster_forgive(struct cluster *, const struct commit *kept); /* its other sales may be lost */
 
 /* sim_links_network.c */
 dw_bytes group_prefix(unsigned groups);
 void link_turn(struct linked_link *);
 void link_disconnect(struct linked_link *);
 void link_replace(struct linked_link *); /* removes the link, which the operator then adds again */
+void link_remove_now(struct linked_link *);
+void links_declare_now(struct cluster *in, struct cluster *replacement);
 void links_primary_stops(struct cluster *);
 
 /* sim_links_clients.c */
 void clients_make_items(struct linked_world *);
 void clients_set_up(struct cluster *);
 void clients_write(struct cluster *);
+void clients_write_item(struct cluster *, unsigned item);
 void clients_set_rule(struct cluster *, bool differs);
 void clients_move_home(struct cluster *);
 void clients_delete_all(struct cluster *);
+void clients_delete(struct cluster *, unsigned item);
+void clients_link(struct cluster *); /* links its groups, and waits until the keys have records */
+int list_digest(struct collection *, int64_t *digest);
 int clients_resolve(void *world, const dw_merge_conflict *, dw_merge_version *result);
 int64_t value_number(const void *value, size_t n);
 
@@ -234,13 +291,20 @@ void model_log_opened(struct cluster *); /* after a start, a promotion or a rest
 struct commit *model_commit_at(const struct cluster *, dw_lsn);
 struct commit *model_find_commit(const struct cluster *, const dw_position *);
 int model_item_of(const struct linked_world *, dw_bytes key, dw_bytes field); /* -1 for any other key */
-write_set model_concurrent(const struct linked_world *, unsigned item, write_set has);
+write_set model_concurrent(struct linked_world *, unsigned item, write_set has);
+/* Returns the writes that can have set the expiry time of a put. */
+write_set model_deadlines(struct linked_world *, unsigned item, write_set has, const struct model_write *put);
+/* Returns true if an expiry may have removed the write, although model_concurrent includes it. */
+bool model_may_be_gone(struct linked_world *, unsigned item, write_set has, const struct model_write *);
+#define WRITE_BIT(w, item, x) ((write_set)1 << ((x) - (w)->writes[item]))
 #define EACH_WRITE(x, w, item, set)                                                                                    \
   for (struct model_write *x = (w)->writes[item]; x < (w)->writes[item] + (w)->writes_n[item]; x++)                    \
     if ((set) >> (x - (w)->writes[item]) & 1)
 
 /* sim_links_check.c */
 void check_cluster(struct cluster *);
+int64_t shown_number(struct cluster *, unsigned item);
+bool shows_ttl(struct cluster *, unsigned item);
 void check_clusters_equal(struct linked_world *);
 void check_garbage_collected(struct cluster *);
 void print_progress(struct cluster *);

@@ -1,7 +1,7 @@
 /* Compares what the clusters show with the writes that the model says they have. */
 #include <stdio.h>
 
-#include "engine/collections/map.h"
+#include "engine/collections/zset.h"
 #include "engine/merge/state.h"
 #include "tests/sim/links/sim_links.h"
 
@@ -23,7 +23,7 @@ static struct shown read_item(struct cluster *c, dw_snapshot *snapshot, const st
   struct value_head head = {0};
   struct collection collection;
   struct map_entry entry;
-  if (!item->field) {
+  if (!item->field && !item->is_list) {
     const int rc = engine_snapshot_look(snapshot, NS_USER, item->key, KEY_BYTES, &head, take_number, &s);
     if (rc != DW_NOT_FOUND) MUST(c, rc);
     s.deadline_ms = s.exists ? head.deadline_ms : 0;
@@ -31,9 +31,17 @@ static struct shown read_item(struct cluster *c, dw_snapshot *snapshot, const st
   }
   MUST(c, collection_open(&collection, &(struct keyspace){.snapshot = snapshot}, NS_USER,
                           (struct slice){(const uint8_t *)item->key, KEY_BYTES},
-                          item->rule == MERGE_HASH ? VALUE_HASH : VALUE_SET));
-  MUST(c, map_find(&collection, (struct slice){(const uint8_t *)&item->field, 1}, &entry));
-  if (entry.found) take_number(&s, (const char *)entry.value.data, entry.value.n);
+                          item->is_list ? VALUE_LIST : merge_rule_type((struct merge_rule){item->rule, 0})));
+  if (item->is_list) {
+    s.exists = collection.exists;
+    if (list_digest(&collection, &s.number))
+      links_violation(c->w, c, "the right write wins", "the list %s is damaged: %s", item->key, dw_last_error());
+  } else {
+    MUST(c, map_find(&collection, (struct slice){(const uint8_t *)&item->field, 1}, &entry));
+    if (entry.found) take_number(&s, (const char *)entry.value.data, entry.value.n);
+    if (entry.found && item->rule == MERGE_ZSET) s.number = (int64_t)zset_score_of(entry.value);
+  }
+  s.deadline_ms = s.exists ? collection.deadline_ms : 0;
   collection_close(&collection);
   return s;
 }
@@ -47,14 +55,21 @@ static bool outranks(const struct item *item, const struct model_write *x, const
   return x->earliest_ms > y->latest_ms;
 }
 
-static bool may_win(struct linked_world *w, unsigned i, write_set concurrent, const struct model_write *y) {
+static bool may_win(struct linked_world *w, unsigned i, write_set has, write_set concurrent,
+                    const struct model_write *y) {
+  if (w->collected_early || (w->has_two_homes && w->items[i].rule == MERGE_HOME)) return true;
   EACH_WRITE(x, w, i, concurrent)
-  if (!w->collected_early && outranks(&w->items[i], x, y)) return false;
+  if (outranks(&w->items[i], x, y) && !model_may_be_gone(w, i, has, x)) return false;
   return true;
 }
 
-static bool has_expired(const struct model_write *x, uint64_t now_ms) {
-  return deadline_passed(x->deadline_ms, now_ms);
+static bool may_have_expired(struct linked_world *w, unsigned i, write_set has, const struct model_write *put,
+                             uint64_t now_ms) {
+  EACH_WRITE(x, w, i, model_deadlines(w, i, has, put))
+  if (deadline_passed(x->deadline_ms, now_ms)) return true;
+  EACH_WRITE(x, w, i, w->collected_early ? has : 0) /* nothing undoes an expiry whose record was dropped */
+  if (x->is_undoable && x->past & WRITE_BIT(w, i, put)) return true;
+  return model_may_be_gone(w, i, has, put);
 }
 
 /* The increments that no SET or DEL has seen. */
@@ -67,15 +82,17 @@ static struct increments count(struct linked_world *w, unsigned i, write_set has
   struct increments total = {0};
   write_set cancelled = 0;
   EACH_WRITE(x, w, i, has)
-  if (x->kind != INCREMENT && w->items[i].rule == MERGE_COUNTER) cancelled |= x->past;
+  if (x->kind != INCREMENT && w->items[i].counts) cancelled |= x->past;
   EACH_WRITE(x, w, i, has & ~cancelled)
   if (x->kind == INCREMENT) total = (struct increments){true, total.sum + x->number};
   return total;
 }
 
-static bool explains(const struct model_write *winner, struct increments added, struct shown s, uint64_t now_ms) {
-  if (winner->kind != PUT || has_expired(winner, now_ms)) return s.exists == added.any && s.number == added.sum;
-  return s.exists && s.number == winner->number + added.sum && s.deadline_ms == winner->deadline_ms;
+static bool explains(const struct model_write *winner, uint64_t deadline_ms, struct increments added, struct shown s,
+                     uint64_t now_ms) {
+  if (winner->kind != PUT || deadline_passed(deadline_ms, now_ms))
+    return s.exists == added.any && s.number == added.sum;
+  return s.exists && s.number == winner->number + added.sum && s.deadline_ms == deadline_ms;
 }
 
 static void check_stock(struct cluster *c, unsigned i, write_set has, struct shown s) {
@@ -88,10 +105,11 @@ static void check_stock(struct cluster *c, unsigned i, write_set has, struct sho
 }
 
 /* Returns true if every other value is in a conflict log. */
-static bool losers_are_logged(struct linked_world *w, unsigned i, write_set concurrent,
+static bool losers_are_logged(struct linked_world *w, unsigned i, write_set has, write_set concurrent,
                               const struct model_write *winner, uint64_t now_ms) {
   EACH_WRITE(x, w, i, concurrent)
-  if (x != winner && x->kind == PUT && !x->logged && !has_expired(x, now_ms) && w->items[i].rule != MERGE_SET)
+  if (x->kind == PUT && !(winner->kind == PUT && x->number == winner->number) && !x->logged &&
+      !may_have_expired(w, i, has, x, now_ms) && w->items[i].rule != MERGE_SET)
     return false;
   return true;
 }
@@ -99,20 +117,24 @@ static bool losers_are_logged(struct linked_world *w, unsigned i, write_set conc
 static void check_item(struct cluster *c, unsigned i, write_set has, struct shown s, uint64_t now_ms) {
   struct linked_world *w = c->w;
   const struct item *item = &w->items[i];
+  if (!c->writes && w->sums_were_abandoned && (item->counts || item->rule == MERGE_BOUNDED)) return;
   if (item->rule == MERGE_BOUNDED) check_stock(c, i, has, s);
   if (item->rule == MERGE_BOUNDED || item->expires) return;
   const write_set concurrent = model_concurrent(w, i, has);
   const struct increments added = count(w, i, has);
-  bool explained = !concurrent && explains(&(struct model_write){.kind = DELETE}, added, s, now_ms), logged = explained;
+  bool explained = !concurrent && explains(&(struct model_write){.kind = DELETE}, 0, added, s, now_ms),
+       logged = explained;
   EACH_WRITE(x, w, i, concurrent) {
     /* The others never hear of such an expiry, so they drop what has lost to the expired value. */
     const bool is_unheard = x->kind == REMOVE && !w->clusters[x->cluster].writes;
-    if (!explains(x, added, s, now_ms) || !(is_unheard || may_win(w, i, concurrent, x))) continue;
+    bool fits = false;
+    EACH_WRITE(y, w, i, model_deadlines(w, i, has, x)) fits |= explains(x, y->deadline_ms, added, s, now_ms);
+    if (!fits || !(is_unheard || may_win(w, i, has, concurrent, x))) continue;
     explained = true;
-    logged |= losers_are_logged(w, i, concurrent, x, now_ms);
+    logged |= losers_are_logged(w, i, has, concurrent, x, now_ms);
   }
   if (!explained)
-    links_violation(w, c, item->rule == MERGE_COUNTER ? "no step is lost or doubled" : "the right write wins",
+    links_violation(w, c, item->counts ? "no step is lost or doubled" : "the right write wins",
                     "%s%.1s shows %s%lld, but the cluster has the writes %llx, of which %llx are not overwritten",
                     NAME(item), s.exists ? "" : "nothing: ", (long long)s.number, (unsigned long long)has,
                     (unsigned long long)concurrent);
@@ -121,7 +143,7 @@ static void check_item(struct cluster *c, unsigned i, write_set has, struct show
                     (unsigned long long)concurrent);
   /* A restored home waits for its lost writes, but a cluster that only pulls cannot return them. */
   const bool home_had_all = !w->collected_early || (!w->lost_tails && !w->absence && !w->late_join && c->writes);
-  if (item->rule == MERGE_HOME && concurrent & (concurrent - 1) && home_had_all) {
+  if (item->rule == MERGE_HOME && concurrent & (concurrent - 1) && home_had_all && !w->has_two_homes) {
     unsigned puts = 0;
     EACH_WRITE(x, w, i, concurrent) puts += x->kind != REMOVE;
     if (puts > 1) links_violation(w, c, "only the home writes", "%s has concurrent writes", item->key);
@@ -135,21 +157,26 @@ static int check_conflict(void *cluster, const dw_conflict *conflict) {
   struct linked_world *w = c->w;
   const int i = model_item_of(w, conflict->key, conflict->field);
   const int64_t number = value_number(conflict->value.data, conflict->value.size);
-  struct model_write *loser = NULL;
   bool concurrent = false;
   c->next_conflict = conflict->id + 1;
   if (i < 0) links_violation(w, c, "an overwrite is not a conflict", "a key that was written once has a conflict");
   if (w->items[i].expires) return DW_OK;
-  EACH_WRITE(x, w, i, c->head->has[i])
-  if (x->kind == PUT && x->number == number) loser = x;
-  EACH_WRITE(x, w, i, loser ? c->head->has[i] & ~loser->past : 0)
-  concurrent |= x != loser && x->kind != INCREMENT && !(x->past >> (loser - w->writes[i]) & 1);
+  /* The log only describes a list. Of the other values, only a key that was linked again repeats one. */
+  EACH_WRITE(x, w, i, c->was_unlinked ? ~(write_set)0 : 0) /* its log keeps the conflicts from before that */
+  concurrent |= x->logged && (x->number == number || w->items[i].is_list);
+  EACH_WRITE(loser, w, i, c->head->has[i]) {
+    if (loser->kind != PUT || (loser->number != number && !w->items[i].is_list)) continue;
+    bool has_rival = false;
+    EACH_WRITE(x, w, i, c->head->has[i] & ~loser->past)
+    has_rival |= x != loser && x->kind != INCREMENT && x->kind != SET_TTL && !(x->past & WRITE_BIT(w, i, loser));
+    w->stats->linked_conflicts += has_rival && !loser->logged;
+    loser->logged |= has_rival;
+    concurrent |= has_rival;
+  }
   if (!concurrent)
     links_violation(w, c, "an overwrite is not a conflict",
                     "the value %lld of %s%.1s is logged, but no write is concurrent with it", (long long)number,
                     NAME(&w->items[i]));
-  w->stats->linked_conflicts += !loser->logged;
-  loser->logged = true;
   return DW_OK;
 }
 
@@ -167,7 +194,8 @@ void check_cluster(struct cluster *c) {
   MUST(c, dw_snapshot_create(e, NULL, &snapshot));
   const struct commit *applied = model_commit_at(c, at.applied.lsn);
   for (unsigned i = 0; i < ITEMS; i++)
-    check_item(c, i, applied->has[i], read_item(c, snapshot, &w->items[i]), dw_now_ms(e));
+    if (c != &w->twin && !(c->unlinked >> w->items[i].group & 1))
+      check_item(c, i, applied->has[i], read_item(c, snapshot, &w->items[i]), dw_now_ms(e));
   dw_snapshot_destroy(snapshot);
 }
 
@@ -179,6 +207,20 @@ static struct shown read_now(struct cluster *c, unsigned i) {
   const struct shown s = read_item(c, snapshot, &c->w->items[i]);
   dw_snapshot_destroy(snapshot);
   return s;
+}
+
+int64_t shown_number(struct cluster *c, unsigned item) {
+  return read_now(c, item).number;
+}
+
+bool shows_ttl(struct cluster *c, unsigned item) {
+  return read_now(c, item).deadline_ms != 0;
+}
+
+static void check_rights_return(struct cluster *c) {
+  dw_merge_status status;
+  MUST(c, dw_merge_get_status(cluster_engine(c), &status));
+  if (c->writes && status.recovering) links_violation(c->w, c, "liveness", "it still waits for its rights");
 }
 
 static void check_ballast(struct cluster *c) {
@@ -206,16 +248,19 @@ void check_clusters_equal(struct linked_world *w) {
       if (!(c->groups >> item->group & 1) || (!c->writes && (w->collected_early || item->expires))) continue;
       const struct shown s = read_now(c, i);
       if (s.exists != expected.exists || s.number != expected.number || s.deadline_ms != expected.deadline_ms)
-        links_violation(w, c, "the clusters end equal", "%s%.1s shows %lld, but %lld in B", NAME(item),
-                        (long long)s.number, (long long)expected.number);
+        links_violation(w, c, "the clusters end equal", "%s%.1s shows %s%lld until %llu, but %s%lld until %llu in B",
+                        NAME(item), s.exists ? "" : "nothing: ", (long long)s.number, (unsigned long long)s.deadline_ms,
+                        expected.exists ? "" : "nothing: ", (long long)expected.number,
+                        (unsigned long long)expected.deadline_ms);
       check_item(c, i, all | c->head->has[i], s, dw_now_ms(cluster_engine(c)));
     }
   }
-  for (struct cluster *c = w->clusters; c < w->clusters + CLUSTERS; c++) check_ballast(c);
+  EACH_CLUSTER(c, w) check_ballast(c), check_rights_return(c);
 }
 
 static void each_record(struct cluster *c, uint32_t items,
-                        void (*visit)(struct cluster *, unsigned item, const struct merge_record *)) {
+                        void (*visit)(struct cluster *, unsigned item, bool is_ttl, const struct merge_record *)) {
+  const uint32_t items_asked = items;
   struct merge_record record = {0};
   struct merge_key k;
   struct slice key;
@@ -227,26 +272,30 @@ static void each_record(struct cluster *c, uint32_t items,
     const char *bytes = dw_iter_value(it, &n);
     MUST(c, merge_key_parse(key, &k) ? merge_record_decode(&record, bytes, n) : DW_CORRUPT);
     const int i = model_item_of(c->w, (dw_bytes){k.key.data, k.key.n}, (dw_bytes){k.field.data, k.field.n});
+    const int owner = k.has_field ? -1 : model_item_of(c->w, (dw_bytes){k.key.data, k.key.n}, (dw_bytes){"x", 1});
+    if (owner >= 0 && items_asked >> owner & 1) visit(c, (unsigned)owner, true, &record);
     if (i < 0 || !(items >> i & 1)) continue;
-    visit(c, (unsigned)i, &record);
+    visit(c, (unsigned)i, false, &record);
     items &= ~(1u << i);
   }
   dw_iter_destroy(it);
   merge_record_clear(&record);
   for (unsigned i = 0; i < ITEMS; i++)
-    if (items >> i & 1) visit(c, i, &record);
+    if (items >> i & 1) visit(c, i, false, &record);
   merge_record_free(&record);
 }
 
 /* A record may keep its winner, and an entry and sums for the current origin of each cluster. */
-static void check_record_is_small(struct cluster *c, unsigned i, const struct merge_record *r) {
+static void check_record_is_small(struct cluster *c, unsigned i, bool is_ttl, const struct merge_record *r) {
   const struct item *item = &c->w->items[i];
   const struct shown s = read_now(c, i);
   unsigned versions = 0;
-  if (s.deadline_ms) return;
+  const bool has_sibling = c->w->items[(i + 1) % ITEMS].field == 'y' && read_now(c, i + 1).exists;
+  if (s.deadline_ms || (is_ttl && has_sibling)) return;
   for (uint32_t k = 0; k < r->entries_n; k++) versions += r->entries[k].kind != MERGE_NO_VERSION;
   if (!s.exists && (r->entries_n || r->sums_n))
-    links_violation(c->w, c, "merge state is dropped", "the deleted %s%.1s still has a record", NAME(item));
+    links_violation(c->w, c, "merge state is dropped", "the deleted %s%.1s still has a record%s", NAME(item),
+                    is_ttl ? " of its TTL" : "");
   if (versions > 1 || r->entries_n - versions > CLUSTERS)
     links_violation(c->w, c, "merge state is dropped", "the record of %s%.1s still has %u versions and %u origins",
                     NAME(item), versions, r->entries_n);
@@ -265,10 +314,11 @@ static void print_dot(struct merge_origin origin, dw_lsn lsn) {
   printf(" %c.%03x@%llu", name, (unsigned)(origin.id >> 52), (unsigned long long)lsn);
 }
 
-static void print_record(struct cluster *c, unsigned i, const struct merge_record *r) {
-  printf("%14s%s  record %s%.1s:", "", c->name, NAME(&c->w->items[i]));
+static void print_record(struct cluster *c, unsigned i, bool is_ttl, const struct merge_record *r) {
+  printf("%14s%s  record %s%.1s%s:", "", c->name, NAME(&c->w->items[i]), is_ttl ? " (TTL)" : "");
   for (const struct merge_entry *e = r->entries; e < r->entries + r->entries_n; e++) {
     print_dot(e->origin, e->lsn);
+    if (e->expired) printf("=expired");
     if (e->kind == MERGE_TOMBSTONE) printf("=deleted");
     if (e->kind == MERGE_VALUE || e->kind == MERGE_FOLDED)
       printf("=%s%lld", e->kind == MERGE_FOLDED ? "folded:" : "", (long long)value_number(e->value, e->vlen));
@@ -280,6 +330,8 @@ static void print_record(struct cluster *c, unsigned i, const struct merge_recor
            (long long)(s->total - s->reset_total));
   }
   if (r->deadline_ms) printf(" until %llu", (unsigned long long)r->deadline_ms);
+  if (r->deadline_time)
+    printf(" set at %llx%s", (unsigned long long)r->deadline_time, merge_record_has_expired(r) ? ", expired" : "");
   printf("\n");
 }
 

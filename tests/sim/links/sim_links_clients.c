@@ -2,9 +2,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/collections/map.h"
+#include "engine/collections/list.h"
+#include "engine/collections/zset.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/write_trigger.h"
 #include "engine/expiry/ttl.h"
+#include "engine/merge/state.h"
 #include "tests/sim/links/sim_links.h"
 
 #define MAX_VALUE_BYTES 4096u
@@ -12,14 +15,14 @@
 
 /* The first six are in the range that DELETE_RANGE deletes. */
 static const struct item group_items[ITEMS_PER_GROUP] = {
-    {"c0", .rule = MERGE_COUNTER, .resets = true},
-    {"c1", .rule = MERGE_COUNTER, .resets = true, .expires = true},
+    {"c0", .rule = MERGE_COUNTER, .counts = true, .resets = true},
+    {"c1", .rule = MERGE_COUNTER, .counts = true, .resets = true, .expires = true},
     {"h0", 'x', .rule = MERGE_HASH},
     {"h0", 'y', .rule = MERGE_HASH},
     {"l0", .rule = MERGE_LWW},
     {"l1", .rule = MERGE_LWW},
     {"b0", .rule = MERGE_BOUNDED},
-    {"n0", .rule = MERGE_COUNTER},
+    {"n0", .rule = MERGE_COUNTER, .counts = true},
     {"o0", .rule = MERGE_HOME},
     {"p0", .rule = MERGE_PREFER},
     {"r0", .rule = MERGE_SCRIPT},
@@ -27,9 +30,25 @@ static const struct item group_items[ITEMS_PER_GROUP] = {
     {"s0", 'y', .rule = MERGE_SET},
 };
 
+static const struct item typed_items[ITEMS_PER_GROUP] = {
+    {"h0", 'x', .rule = MERGE_HASH, .counts = true, .resets = true},
+    {"h1", 'x', .rule = MERGE_HASH, .counts = true, .resets = true, .expires = true},
+    {"h1", 'y', .rule = MERGE_HASH, .expires = true},
+    {"i0", 'x', .rule = MERGE_ZSET, .counts = true, .resets = true},
+    {"i0", 'y', .rule = MERGE_ZSET},
+    {"l0", .rule = MERGE_LWW, .touched = true},
+    {"b0", .rule = MERGE_BOUNDED},
+    {"n0", 'x', .rule = MERGE_HASH, .counts = true},
+    {"o0", .rule = MERGE_HOME, .is_list = true},
+    {"o1", .rule = MERGE_HOME, .is_list = true},
+    {"p0", .rule = MERGE_PREFER, .touched = true},
+    {"s0", 'x', .rule = MERGE_SET, .expires = true},
+    {"z0", 'x', .rule = MERGE_ZSET, .counts = true},
+};
+
 void clients_make_items(struct linked_world *w) {
   for (unsigned i = 0; i < ITEMS; i++) {
-    const struct item *like = &group_items[i % ITEMS_PER_GROUP];
+    const struct item *like = &(links_have_all_types(w) ? typed_items : group_items)[i % ITEMS_PER_GROUP];
     w->items[i] = *like;
     w->items[i].group = i / ITEMS_PER_GROUP;
     memcpy(w->items[i].key, (char[]){'k', (char)('a' + w->items[i].group), like->key[0], like->key[1]}, KEY_BYTES);
@@ -47,7 +66,7 @@ static struct slice value_text(const struct linked_world *w, const struct change
   static char text[MAX_VALUE_BYTES];
   const enum merge_rule_kind rule = w->items[x->item].rule;
   const size_t digits = (size_t)snprintf(text, sizeof text, "%lld", (long long)x->number);
-  const size_t n = rule == MERGE_SET ? 0 : rule == MERGE_COUNTER ? digits : greatest(digits, w->value_bytes);
+  const size_t n = rule == MERGE_SET ? 0 : w->items[x->item].counts ? digits : greatest(digits, w->value_bytes);
   if (n > digits) memset(text + digits, '.', n - digits);
   return (struct slice){(const uint8_t *)text, n};
 }
@@ -63,17 +82,85 @@ int clients_resolve(void *world, const dw_merge_conflict *conflict, dw_merge_ver
 
 /* ---- requests -------------------------------------------------------------------------------------- */
 
+static struct slice key_of(const struct item *item) {
+  return (struct slice){(const uint8_t *)item->key, KEY_BYTES};
+}
+
+static int change_element(const struct linked_world *w, struct change x, struct collection *c) {
+  const bool hash = c->type == VALUE_HASH, zset = c->type == VALUE_ZSET, adds = x.kind == INCREMENT;
+  struct map_entry e;
+  int rc = map_find(c, (struct slice){(const uint8_t *)&w->items[x.item].field, 1}, &e);
+  if (rc || (x.kind == DELETE ? !e.found : e.found && !hash && !zset)) return rc;
+  if (x.kind == DELETE) {
+    rc = zset ? zset_erase(c, &e) : map_erase(c, &e);
+    return rc ? rc : collection_save(c, hash ? DID_HDEL : zset ? DID_ZREM : DID_SREM);
+  }
+  if (adds && e.found) x.number += zset ? (int64_t)zset_score_of(e.value) : value_number(e.value.data, e.value.n);
+  rc = zset ? zset_store(c, &e, (double)x.number) : map_store(c, &e, value_text(w, &x));
+  if (adds) return rc ? rc : collection_save(c, hash ? DID_HINCRBY : DID_ZINCR);
+  return rc ? rc : collection_save(c, hash ? DID_HSET : zset ? DID_ZADD : DID_SADD);
+}
+
 static int change_collection(const struct linked_world *w, const struct change *x, struct write_view *v,
                              dw_batch *out) {
   const struct item *item = &w->items[x->item];
-  const struct slice key = {(const uint8_t *)item->key, KEY_BYTES}, field = {(const uint8_t *)&item->field, 1};
-  const bool hash = item->rule == MERGE_HASH;
   struct collection c;
-  uint64_t n = 0;
-  int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, NS_USER, key, hash ? VALUE_HASH : VALUE_SET);
-  if (rc == DW_OK) rc = x->kind == PUT ? map_put(&c, field, value_text(w, x), &n) : map_remove(&c, field, &n);
-  if (rc == DW_OK && x->kind == PUT && (hash || n)) rc = collection_save(&c, hash ? DID_HSET : DID_SADD);
-  if (rc == DW_OK && x->kind != PUT && n) rc = collection_save(&c, hash ? DID_HDEL : DID_SREM);
+  int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, NS_USER, key_of(item),
+                           merge_rule_type((struct merge_rule){item->rule, 0}));
+  if (rc == DW_OK && x->kind != SET_TTL) {
+    rc = change_element(w, *x, &c);
+  } else if (rc == DW_OK) {
+    c.deadline_ms = x->ttl_ms ? write_view_now_ms(v) + x->ttl_ms : 0;
+    rc = c.exists ? collection_save(&c, x->ttl_ms ? DID_EXPIRE : DID_PERSIST) : dw_fail(DW_NOT_FOUND, "no such key");
+  }
+  collection_close(&c);
+  return rc;
+}
+
+int list_digest(struct collection *c, int64_t *digest) {
+  struct slice element;
+  uint64_t hash = 0;
+  for (uint64_t i = 0; i < c->count; i++) {
+    const int rc = list_get(c, i, &element);
+    if (rc) return rc;
+    hash = mix64(hash ^ hash64(element.data, element.n));
+  }
+  *digest = (int64_t)(hash >> 24);
+  return DW_OK;
+}
+
+/* The change's number selects the command. A list is large from 65 elements or 1 KiB on. */
+static int edit_list(const struct linked_world *w, const struct change *x, struct collection *c) {
+  const uint64_t r = mix64((uint64_t)x->number ^ w->seed << 20), how = r % 8, index = c->count ? r / 8 % c->count : 0;
+  struct slice element = value_text(w, x);
+  int rc = DW_OK;
+  if (!c->count || how < 3) {
+    for (unsigned n = !c->count && how % 2 && w->value_bytes < 1024 ? 70 : how ? 1 : 30; rc == DW_OK && n; n--)
+      rc = list_push(c, LIST_RIGHT, element);
+    return rc ? rc : collection_save(c, DID_RPUSH);
+  }
+  if (how == 3) return (rc = list_set(c, index, element)) ? rc : collection_save(c, DID_LSET);
+  if (how == 4) return (rc = list_insert(c, index, element)) ? rc : collection_save(c, DID_LINSERT);
+  if (how == 5) return (rc = list_trim(c, index, c->count - index)) ? rc : collection_save(c, DID_LTRIM);
+  return (rc = list_pop(c, LIST_LEFT, &element)) ? rc : collection_save(c, DID_LPOP);
+}
+
+/* Replaces the request's changes with the puts and deletes that they amount to. */
+static int change_list(struct request *q, struct write_view *v, dw_batch *out) {
+  struct change *x = q->changes;
+  const struct item *item = &q->w->items[x->item];
+  const unsigned other = item->key[3] == '0' ? x->item + 1 : x->item - 1;
+  struct collection c;
+  int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, NS_USER, key_of(item), VALUE_LIST);
+  const bool renames = c.exists && rng_percent(&q->w->r_work, 10) && q->w->writes_n[other] < MAX_WRITES - SPARE_WRITES;
+  if (rc == DW_OK && !renames) rc = edit_list(q->w, x, &c);
+  if (rc == DW_OK) rc = list_digest(&c, &x->number);
+  x->kind = c.count ? PUT : DELETE;
+  if (rc == DW_OK && renames) {
+    rc = collection_rename(&c, NS_USER, key_of(&q->w->items[other]), DID_RENAME);
+    q->changes[q->n++] = (struct change){.kind = DELETE, .item = x->item};
+    x->item = other;
+  }
   collection_close(&c);
   return rc;
 }
@@ -89,18 +176,21 @@ static int set_ttl(const char *key, uint64_t ttl_ms, struct write_view *v, dw_ba
   if (rc == DW_OK)
     rc = ttl_put(v, out, NS_USER, key, KEY_BYTES, value.data, value.len, ttl_ms ? write_view_now_ms(v) + ttl_ms : 0);
   buf_free(&value);
-  return rc;
+  return rc ? rc : write_view_note_ttl_change(v, dw_batch_count(out) - 1);
 }
 
 static bool needs_decide(const struct linked_world *w, const struct change *x) {
-  return x->kind == SET_TTL || (w->items[x->item].field && (x->kind == PUT || x->kind == DELETE));
+  if (x->kind == DELETE_RANGE || x->kind == DELETE_COLLECTION) return false;
+  return x->kind == SET_TTL || x->kind == CHANGE_LIST || w->items[x->item].field;
 }
 
 static int decide(void *request, struct write_view *v, dw_batch *out) {
-  const struct request *q = request;
+  struct request *q = request;
   int rc = DW_OK;
+  if (q->changes->kind == CHANGE_LIST) return change_list(q, v, out);
   for (const struct change *x = q->changes; rc == DW_OK && x < q->changes + q->n; x++)
-    rc = x->kind == SET_TTL ? set_ttl(q->w->items[x->item].key, x->ttl_ms, v, out) : change_collection(q->w, x, v, out);
+    rc = q->w->items[x->item].field ? change_collection(q->w, x, v, out)
+                                    : set_ttl(q->w->items[x->item].key, x->ttl_ms, v, out);
   return rc;
 }
 
@@ -147,12 +237,16 @@ static struct change draw_change(struct linked_world *w, unsigned index) {
   struct rng *r = &w->r_work;
   const struct item *item = &w->items[index];
   struct change x = {PUT, index, ++w->last_value, 0};
-  const bool counts = item->rule == MERGE_COUNTER, takes_ttl = counts ? item->expires : !item->field;
-  if (item->rule == MERGE_BOUNDED) {
+  const bool counts = item->counts, takes_ttl = counts ? item->expires && !item->field : !item->field;
+  if (item->is_list) {
+    x.kind = rng_percent(r, 92) ? CHANGE_LIST : DELETE;
+  } else if ((item->touched || (item->expires && item->field)) && rng_percent(r, item->touched ? 50 : 30)) {
+    return (struct change){SET_TTL, index, 0, PICK(r, 0, 100, 100, 1000, 5000, 100 * DAY / MS)};
+  } else if (item->rule == MERGE_BOUNDED) {
     x.kind = rng_percent(r, 95) ? INCREMENT : DELETE;
     x.number = rng_percent(r, 20) ? (int64_t)rng_between(r, 1, 20) : -(int64_t)rng_between(r, 1, 6);
   } else if (counts && (!item->resets || rng_percent(r, 60))) {
-    x.kind = item->expires && rng_percent(r, 30) ? SET_TTL : INCREMENT;
+    x.kind = takes_ttl && rng_percent(r, 30) ? SET_TTL : INCREMENT;
     x.number = (int64_t)rng_below(r, 1u << 30) - (1 << 29);
   } else if (rng_percent(r, 40)) {
     x.kind = item->field && rng_percent(r, 30) ? DELETE_COLLECTION : DELETE;
@@ -164,13 +258,15 @@ static struct change draw_change(struct linked_world *w, unsigned index) {
 }
 
 static bool may_write(const struct cluster *c, unsigned item) {
+  if (c->w->items[item].is_frozen || c->unlinked >> c->w->items[item].group & 1) return false;
   return c->writes >> c->w->items[item].group & 1 && c->w->writes_n[item] < MAX_WRITES - SPARE_WRITES;
 }
 
 /* The changes of one request are to different keys, except that any may follow the put of a string. */
 static bool fits(const struct linked_world *w, const struct change *x, const struct change *others, unsigned n) {
   for (const struct change *other = others; other < others + n; other++)
-    if (x->kind == DELETE_RANGE || other->kind == DELETE_RANGE || needs_decide(w, x) != needs_decide(w, other) ||
+    if (x->kind == DELETE_RANGE || other->kind == DELETE_RANGE || x->kind == CHANGE_LIST ||
+        other->kind == CHANGE_LIST || needs_decide(w, x) != needs_decide(w, other) ||
         (strcmp(w->items[x->item].key, w->items[other->item].key) == 0 &&
          (other->kind != PUT || w->items[x->item].field)))
       return false;
@@ -190,10 +286,18 @@ void clients_write(struct cluster *c) {
   if (n && cluster_engine(c)) submit(c, changes, n);
 }
 
+void clients_write_item(struct cluster *c, unsigned item) {
+  const struct change x = draw_change(c->w, item);
+  if (may_write(c, item) && cluster_engine(c)) submit(c, &x, 1);
+}
+
+void clients_delete(struct cluster *c, unsigned item) {
+  submit(c, &(struct change){.kind = c->w->items[item].field ? DELETE_COLLECTION : DELETE, .item = item}, 1);
+}
+
 void clients_delete_all(struct cluster *c) {
   for (unsigned i = 0; i < ITEMS; i++)
-    if (c->writes >> c->w->items[i].group & 1)
-      submit(c, &(struct change){.kind = c->w->items[i].field ? DELETE_COLLECTION : DELETE, .item = i}, 1);
+    if (c->writes >> c->w->items[i].group & 1) clients_delete(c, i);
 }
 
 /* ---- settings -------------------------------------------------------------------------------------- */
@@ -204,18 +308,24 @@ static void rule_changed(void *change, int rc, dw_lsn lsn) {
 }
 
 /* Only the current home accepts this. If a restore lost the move and it made another, an operator would have to choose
- * one. */
+ * one. The same holds for a forced move and any other. */
 void clients_move_home(struct cluster *c) {
   static const char *const rules[CLUSTERS] = {"home:A", "home:B", "home:C"};
   struct linked_world *w = c->w;
-  const uint64_t to = rng_below(&w->r_work, CLUSTERS);
+  uint64_t to = rng_below(&w->r_work, CLUSTERS);
   if (!cluster_engine(c) || !(c->writes & w->clusters[to].writes & 1)) return;
-  if (w->home_moves++ && w->restores) return;
+  if (w->forced_move || (w->home_moves++ && (w->restores || links_change_lives(w)))) return;
+  w->forced_move = links_have_all_types(w) && w->home_moves == 1 && rng_percent(&w->r_work, 50);
+  w->has_two_homes |= w->forced_move;
+  if (w->forced_move) to = c->index;
   struct merge_rule_change *change = malloc(sizeof *change);
-  *change = (struct merge_rule_change){.prefix = {"kao", 3}, .rule = rules[to]};
-  links_trace(w, c, "the rule of kao is set to %s", rules[to]);
+  *change =
+      (struct merge_rule_change){.prefix = {"kao", 3}, .rule = rules[to], .flags = w->forced_move ? DW_MERGE_FORCE : 0};
+  links_trace(w, c, "the rule of kao is set to %s%s", rules[to], w->forced_move ? " by force" : "");
   MUST(c, conditional_write_async(cluster_engine(c), NULL, NULL, &(struct conditional_write){merge_decide_rule, change},
                                   true, rule_changed, change));
+  for (unsigned i = 0; w->forced_move && i < ITEMS_PER_GROUP; i++) /* the old and the new home both write */
+    EACH_CLUSTER(each, w) if (w->items[i].is_list) clients_write_item(each, i);
 }
 
 /* The model need not know of this change, because a rule that prefers no existing cluster merges like lww. */
@@ -245,26 +355,32 @@ static int link_groups(void *cluster, struct write_view *v, dw_batch *out) {
   return merge_link_prefixes(v, out, (struct merge_prefixes){prefixes, n}, 0);
 }
 
+void clients_link(struct cluster *c) {
+  dw_merge_status status = {.pending_prefixes = 1};
+  cluster_write_now(c, link_groups, c);
+  for (unsigned i = 0; status.pending_prefixes; i++) {
+    if (i == 1000) links_violation(c->w, c, "liveness", "the existing keys do not get their merge records");
+    c->w->now += MS;
+    cluster_step(c);
+    MUST(c, dw_merge_get_status(cluster_engine(c), &status));
+  }
+  MUST(c, wal_sync(engine_wal(cluster_engine(c)), NULL));
+}
+
 /* Some keys exist before they are linked. B is in every group, so the rules name it. */
 void clients_set_up(struct cluster *c) {
-  static const char *const rules[] = {"lww", "prefer:B", "home:B", "counter", "set", "hash", "bounded", "script:B"};
+  static const char *const rules[] = {"lww",  "prefer:B", "home:B",   "counter", "set",
+                                      "hash", "bounded",  "script:B", "zset"};
   struct linked_world *w = c->w;
-  dw_merge_status status = {.pending_prefixes = 1};
   cluster_write_now(c, merge_decide_name, c->name);
+  if (c->was_replaced) links_declare_now(c, c);
   for (unsigned i = 0; i < ITEMS; i++) {
     const struct item *item = &w->items[i];
     const struct change x = {item->rule == MERGE_BOUNDED ? INCREMENT : PUT, i, ++w->last_value, 0};
     cluster_write_now(c, merge_decide_rule,
                       &(struct merge_rule_change){.prefix = {item->key, 3}, .rule = rules[item->rule]});
-    if (may_write(c, i) && item->rule != MERGE_HOME && rng_percent(&w->r_work, 15)) submit(c, &x, 1);
+    if (!w->linked && may_write(c, i) && item->rule != MERGE_HOME && rng_percent(&w->r_work, 15)) submit(c, &x, 1);
   }
   if (w->ballast && c->index == 1) cluster_write_now(c, put_ballast, NULL);
-  cluster_write_now(c, link_groups, c);
-  for (unsigned i = 0; status.pending_prefixes; i++) {
-    if (i == 1000) links_violation(w, c, "liveness", "the existing keys do not get their merge records");
-    w->now += MS;
-    cluster_step(c);
-    MUST(c, dw_merge_get_status(cluster_engine(c), &status));
-  }
-  MUST(c, wal_sync(engine_wal(cluster_engine(c)), NULL));
+  clients_link(c);
 }

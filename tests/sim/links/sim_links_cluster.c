@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/format/features.h"
 #include "tests/sim/links/sim_links.h"
 
@@ -14,7 +15,7 @@ static uint64_t mono_ns(void *arg) {
 
 static uint64_t wall_ns(void *arg) {
   const struct cluster *c = ((const struct machine *)arg)->cluster;
-  return (uint64_t)((int64_t)(1700000000 * SEC + c->w->now) + c->clock_offset_ns);
+  return (uint64_t)((int64_t)(FIRST_WALL_NS + c->w->now) + c->clock_offset_ns);
 }
 
 uint64_t cluster_mono_ns(const struct cluster *c) {
@@ -52,6 +53,7 @@ static void open_engine(struct machine *m, dw_role role) {
   MUST(c, engine_open(SIM_DIR, &o,
                       &(struct engine_config){.env = disk_boot(m->disk), .store = store_mem(), .gap = m->gap}, &m->e));
   m->gap = DW_GAP_NONE;
+  m->mesh = (struct link_mesh){.mu = PTHREAD_MUTEX_INITIALIZER};
   MUST(c, dw_merge_set_resolver(m->e, clients_resolve, c->w));
 }
 
@@ -194,33 +196,58 @@ static void note_result(void *result, int rc, dw_lsn lsn) {
 
 static void await_result(struct cluster *c, const int *result) {
   for (unsigned i = 0; *result < 0 && i < 100; i++) cluster_step(c);
+  for (unsigned i = 0; *result < 0 && i < 100; i++) cluster_secure(c); /* an earlier write waits for the follower */
   MUST(c, *result);
 }
 
 void cluster_write_now(struct cluster *c, write_decide_fn decide, void *arg) {
   const dw_write_options durable = {.durability = DW_DURABILITY_DISK};
   int result = -1;
+  write_source_of_thread.stream = &(struct write_stream){0}; /* so it does not wait behind a sale */
   MUST(c, conditional_write_async(cluster_engine(c), &durable, NULL, &(struct conditional_write){decide, arg}, true,
                                   note_result, &result));
+  write_source_of_thread.stream = NULL;
   await_result(c, &result);
 }
 
-void cluster_create(struct cluster *c) {
+void cluster_secure(struct cluster *c) {
+  if (!cluster_engine(c)) cluster_start(c);
+  c->follower_stalled_until = 0;
+  for (unsigned round = 0; round < 3; round++, c->w->now += MS) {
+    for (unsigned i = 0; i < 100 && cluster_step(c); i++) continue;
+    MUST(c, wal_sync(engine_wal(cluster_engine(c)), NULL));
+    cluster_replicate(c);
+  }
+}
+
+static void add_machines(struct cluster *c) {
+  c->primary = calloc(1, sizeof *c->primary);
+  c->follower = calloc(1, sizeof *c->follower);
+  c->primary->cluster = c->follower->cluster = c;
+}
+
+static void start_empty(struct cluster *c) {
   int result = -1;
-  c->machines[0].cluster = c->machines[1].cluster = c;
-  c->primary = &c->machines[0];
-  c->follower = &c->machines[1];
-  c->head = c->newest = calloc(1, sizeof *c->head);
+  c->head = calloc(1, sizeof *c->head);
+  c->head->older = c->newest;
+  c->newest = c->head;
   replace(c->primary, DW_PRIMARY);
   model_log_opened(c);
   MUST(c, engine_upgrade_async(cluster_engine(c), true, note_result, &result));
   await_result(c, &result);
 }
 
+void cluster_create(struct cluster *c) {
+  add_machines(c);
+  start_empty(c);
+}
+
 void cluster_destroy(struct cluster *c) {
   cluster_stop(c, CRASH);
   discard(c->primary);
   discard(c->follower);
+  free(c->primary);
+  free(c->follower);
   free_backup(&c->backup);
   for (struct commit *older; c->newest; c->newest = older) {
     older = c->newest->older;
@@ -267,22 +294,52 @@ void cluster_back_up(struct cluster *c) {
   links_trace(c->w, c, "a backup is taken at LSN %llu", (unsigned long long)c->backup.pos.lsn);
 }
 
+void cluster_forgive(struct cluster *c, const struct commit *kept) {
+  for (unsigned item = 0; item < ITEMS; item++)
+    EACH_WRITE(x, c->w, item, ~kept->has[item]) x->promised &= x->cluster != c->index;
+}
+
 /* Like restore_dir.c, which works only with RocksDB: the backup's store becomes the primary of a new cluster. */
-void cluster_restore(struct cluster *c) {
+static void start_from(struct cluster *c, const struct backup *b) {
   struct linked_world *w = c->w;
   struct hash128 id = {0};
-  cluster_stop(c, CRASH);
-  links_trace(w, c, "the backup is restored");
   put_u64(id.b, rng_next(&w->r_fault));
-  install(c->primary, &c->backup, &id);
+  install(c->primary, b, &id);
   close_engine(c->primary, CLEAN_STOP);
   c->primary->gap = DW_GAP_RESTORE;
   open_engine(c->primary, DW_PRIMARY);
-  for (unsigned item = 0; item < ITEMS; item++)
-    EACH_WRITE(x, w, item, ~c->backup.commit->has[item]) x->promised &= x->cluster != c->index;
-  c->head = c->backup.commit;
+  c->head = b->commit;
   model_log_opened(c);
   cluster_add_follower(c);
   w->collected_early = true;
-  w->stats->linked_restores++;
+}
+
+void cluster_restore(struct cluster *c) {
+  cluster_stop(c, CRASH);
+  links_trace(c->w, c, "the backup is restored");
+  cluster_forgive(c, c->backup.commit);
+  start_from(c, &c->backup);
+  c->was_replaced = true;
+  c->w->stats->linked_restores++;
+}
+
+void cluster_copy(struct cluster *twin, struct cluster *original) {
+  add_machines(twin);
+  links_trace(twin->w, twin, "the backup is started as a twin");
+  start_from(twin, &original->backup);
+}
+
+/* The model tells histories apart by their epochs. Every new cluster has the same one until it restarts. */
+void cluster_rebuild(struct cluster *c) {
+  cluster_stop(c, CRASH);
+  links_trace(c->w, c, "it is rebuilt empty");
+  start_empty(c);
+  cluster_forgive(c, c->head);
+  cluster_stop(c, CLEAN_STOP);
+  open_engine(c->primary, DW_PRIMARY);
+  model_log_opened(c);
+  c->was_replaced = c->lacks_rights = c->w->collected_early = true;
+  clients_set_up(c);
+  cluster_add_follower(c);
+  c->w->stats->linked_rebuilds++;
 }

@@ -84,17 +84,56 @@ void link_replace(struct linked_link *l) {
   change_link(l, LINK_REMOVE);
 }
 
-static void fail(struct linked_link *l) {
-  links_trace(l->to->w, l->to, "link %s: %s", l->name, dw_last_error());
-  if (l->report.state == DW_LINK_STOPPED && !links_change_rules(l->to->w))
-    links_violation(l->to->w, l->to, "links keep running", "link %s has stopped: %s", l->name, dw_last_error());
+static int remove_if_present(void *change, struct write_view *v, dw_batch *out) {
+  const int rc = link_change_decide(change, v, out);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+void link_remove_now(struct linked_link *l) {
+  struct link_change change;
+  if (l->change) cluster_stop(l->to, CLEAN_STOP);
   link_disconnect(l);
+  cluster_secure(l->to);
+  links_trace(l->to->w, l->to, "link %s is removed", l->name);
+  MUST(l->to, link_change_init(&change, LINK_REMOVE, l->name, NULL));
+  cluster_write_now(l->to, remove_if_present, &change);
+}
+
+void links_declare_now(struct cluster *in, struct cluster *replacement) {
+  dw_merge_status status;
+  MUST(replacement, dw_merge_get_status(cluster_engine(replacement), &status));
+  links_trace(in->w, in, "the present %s is declared the replacement", status.name);
+  cluster_write_now(in, merge_decide_replace, &(struct merge_replacement){status.name, status.incarnation});
+}
+
+/* A link that was added again does not know that a restored or rebuilt source is at the addresses of the old one. */
+static void fail(struct linked_link *l) {
+  struct linked_world *w = l->to->w;
+  const bool has_stopped = l->report.state == DW_LINK_STOPPED;
+  const bool is_stranger =
+      strstr(dw_last_error(), "another cluster has the name") || strstr(dw_last_error(), "was restored with");
+  const bool is_unlinked = l->from->was_unlinked && strstr(dw_last_error(), "has unlinked");
+  links_trace(w, l->to, "link %s: %s", l->name, dw_last_error());
+  if (has_stopped && !links_change_rules(w) && !w->changed_family && !is_unlinked &&
+      !(is_stranger && (l->from == &w->twin || l->from->was_replaced)))
+    links_violation(w, l->to, "links keep running", "link %s has stopped: %s", l->name, dw_last_error());
+  link_disconnect(l);
+  if (has_stopped && is_stranger && l->from != &w->twin && cluster_engine(l->from)) {
+    cluster_secure(l->to);
+    links_declare_now(l->to, l->from);
+  }
+  l->is_refused |= has_stopped && is_stranger && l->from == &w->twin;
 }
 
 /* ---- the two ends ---------------------------------------------------------------------------------- */
 
 static void connect_link(struct linked_link *l) {
-  const struct link_puller_options o = {.engine = cluster_engine(l->to), .name = l->name, .report = &l->report};
+  const struct link_puller_options o = {.engine = cluster_engine(l->to),
+                                        .name = l->name,
+                                        .report = &l->report,
+                                        .memory = &l->memory,
+                                        .mesh = &l->to->primary->mesh};
+  if (l->to->unlinked & l->groups) return;
   if (!o.engine || !cluster_engine(l->from) || greatest(l->retry_at, l->cut_until) > l->to->w->now) return;
   l->retry_at = l->to->w->now + RETRY_NS;
   const int rc = link_puller_create(&o, &l->puller);

@@ -7,9 +7,6 @@
 #include "engine/merge/merge.h"
 #include "tests/sim/links/sim_links.h"
 
-#define EACH_CLUSTER(c, w) for (struct cluster * (c) = (w)->clusters; (c) < (w)->clusters + CLUSTERS; (c)++)
-#define EACH_LINK(l, w) for (struct linked_link * (l) = (w)->links; (l) < (w)->links + (w)->links_n; (l)++)
-
 /* A link is its source, its puller and the mask of its groups. B has every group. */
 static const char *const topologies[] = {
     "AB3 BA3 BC3 CB3 AC3 CA3",                         /* a mesh */
@@ -28,7 +25,7 @@ void links_trace(struct linked_world *w, const struct cluster *c, const char *fm
   va_list ap;
   w->hash = mix64(w->hash ^ hash64(fmt, strlen(fmt)) ^ w->now);
   if (!w->trace) return;
-  printf("%13.3f %s  ", (double)w->now / 1e9, c ? c->name : " ");
+  printf("%13.3f %s%c ", (double)w->now / 1e9, c ? c->name : " ", c == &w->twin ? '\'' : ' ');
   va_start(ap, fmt);
   vprintf(fmt, ap);
   va_end(ap);
@@ -100,11 +97,13 @@ static void draw_plan(struct linked_world *w) {
   w->restores = rng_percent(r, 25);
   w->absence = rng_percent(r, 15);
   w->late_join = rng_percent(r, 15);
-  w->ballast = rng_percent(r, 8);
+  w->ballast = rng_percent(r, 8) && !links_change_lives(w);
+  if (links_change_lives(w)) w->steps /= 2;
   for (unsigned i = 0; i < CLUSTERS; i++) {
     w->clusters[i] =
         (struct cluster){.w = w, .index = i, .name = {(char)('A' + i)}, .has_follower = rng_percent(r, 60)};
     w->clusters[i].clock_offset_ns = ((int64_t)PICK(r, 0, 3, 5, 5, 5, 9) - 5) * 3600 * (int64_t)SEC;
+    w->clusters[i].most_offset_ns = w->clusters[i].clock_offset_ns;
   }
   draw_links(w);
 }
@@ -130,7 +129,7 @@ static void inject_fault(struct linked_world *w) {
   struct rng *r = &w->r_fault;
   struct cluster *c = &w->clusters[rng_below(r, CLUSTERS)];
   const uint64_t until = w->now + rng_skewed(r, 100 * MS, 8 * SEC), kind = rng_below(r, 12);
-  if (!cluster_engine(c)) return;
+  if (!cluster_engine(c) || c->unlinked) return;
   if (kind < 3 && w->cuts) {
     disturb_link(w, until);
   } else if (kind == 3 && w->cuts) {
@@ -143,16 +142,28 @@ static void inject_fault(struct linked_world *w) {
   } else if (kind == 8 && c->has_follower && (w->lost_tails || w->restarts)) {
     if (!w->lost_tails) cluster_replicate(c);
     cluster_fail_over(c);
-  } else if (kind == 9 && w->restores) {
+  } else if (kind == 9 && w->restores && !w->twin.w) {
     (c->backup.commit && rng_percent(r, 70) ? cluster_restore : cluster_back_up)(c);
   } else if (kind == 10) {
     clients_move_home(c);
   } else if (links_change_rules(w)) {
     clients_set_rule(c, rng_percent(r, 50));
+  } else if (kind == 11 && w->may_rebuild) {
+    w->may_rebuild = false;
+    cluster_rebuild(c);
+    for (unsigned i = 0; i < ITEMS; i++) clients_write_item(c, i);
   }
 }
 
 /* ---- running --------------------------------------------------------------------------------------- */
+
+static void take_turn(struct cluster *c, unsigned collect_ppm) {
+  struct rng *r = &c->w->r_schedule;
+  if (!cluster_engine(c) && c->down_until <= c->w->now) cluster_start(c);
+  if (cluster_engine(c) && rng_ppm(r, collect_ppm)) merge_collect_soon(cluster_engine(c));
+  for (uint64_t n = rng_below(r, 8); n && cluster_step(c); n--) continue;
+  if (rng_percent(r, 50)) cluster_replicate(c);
+}
 
 /* Lets up to 40 ms pass, in which each part may or may not get a turn. */
 static void step(struct linked_world *w, unsigned collect_ppm) {
@@ -160,31 +171,29 @@ static void step(struct linked_world *w, unsigned collect_ppm) {
   w->now += rng_between(r, 1, 40) * MS;
   EACH_LINK(l, w)
   if (rng_percent(r, 70)) link_turn(l);
-  EACH_CLUSTER(c, w) {
-    if (!cluster_engine(c) && c->down_until <= w->now) cluster_start(c);
-    if (cluster_engine(c) && rng_ppm(r, collect_ppm)) merge_collect_soon(cluster_engine(c));
-    for (uint64_t n = rng_below(r, 8); n && cluster_step(c); n--) continue;
-    if (rng_percent(r, 50)) cluster_replicate(c);
-  }
+  EACH_CLUSTER(c, w) take_turn(c, collect_ppm);
+  if (w->twin.w) take_turn(&w->twin, collect_ppm);
 }
 
-static void run(struct linked_world *w, unsigned steps, bool faults) {
+void links_work(struct linked_world *w, unsigned steps, bool faults) {
   while (steps--) {
     EACH_CLUSTER(c, w)
     for (unsigned n = 0; n < 3 && rng_ppm(&w->r_work, n ? 300000 : w->write_ppm); n++) clients_write(c);
+    if (w->twin.w && rng_percent(&w->r_work, 15)) clients_write(&w->twin);
     if (faults && rng_ppm(&w->r_fault, w->fault_ppm)) inject_fault(w);
     step(w, w->collect_ppm);
   }
 }
 
 /* Waits until all links stream, and no cluster has logged anything for a while. */
-static void settle(struct linked_world *w) {
+void links_settle(struct linked_world *w) {
   const uint64_t patience = w->now + 120 * SEC;
   for (uint64_t quiet_since = w->now, n = 1; w->now < quiet_since + 1200 * MS; n++) {
     const uint64_t commits = w->commits;
     step(w, n % 10 ? 0 : 1000000);
     if (w->commits != commits) quiet_since = w->now;
     EACH_LINK(l, w) {
+      if (l->is_refused) continue;
       if (l->report.state == DW_LINK_STREAMING && l->report.merged_lsn >= l->from->head->lsn && !l->is_partial)
         continue;
       quiet_since = w->now;
@@ -205,26 +214,26 @@ static void stay_away(struct linked_world *w) {
   if (l->from == c || l->to == c) link_disconnect(l);
   w->collected_early = true;
   for (unsigned i = 0; i < 5; i++) {
-    run(w, 40, false);
+    links_work(w, 40, false);
     w->now += 4 * DAY;
   }
-  run(w, 40, false);
+  links_work(w, 40, false);
   isolate(c, w->now);
 }
 
-static void heal(struct linked_world *w) {
+void links_heal(struct linked_world *w) {
   links_trace(w, NULL, "the faults end");
   EACH_CLUSTER(c, w) c->down_until = c->follower_stalled_until = 0;
   EACH_LINK(l, w) l->cut_until = 0;
   if (!links_change_rules(w)) return;
-  run(w, 50, false);
+  links_work(w, 50, false);
   EACH_CLUSTER(c, w) clients_set_rule(c, false);
 }
 
 static void check_end(struct linked_world *w) {
-  settle(w);
+  links_settle(w);
   w->now += DAY; /* the short TTLs pass on all clocks */
-  settle(w);
+  links_settle(w);
   check_clusters_equal(w);
   EACH_CLUSTER(c, w) check_garbage_collected(c);
 }
@@ -247,10 +256,17 @@ uint64_t links_run(uint64_t seed, bool trace, struct sim_stats *stats) {
   if (w->late_join)
     isolate(&w->clusters[rng_below(&w->r_fault, CLUSTERS)], rng_between(&w->r_fault, 1, 10) * SEC);
   else
-    settle(w);
-  run(w, w->steps, true);
-  if (w->absence) stay_away(w), run(w, 100, true);
-  heal(w);
+    links_settle(w);
+  for (unsigned i = 0; i < 4 * ITEMS; i++) /* some lists begin large */
+    if (w->items[i % ITEMS].is_list) clients_write_item(&w->clusters[1], i % ITEMS);
+  w->may_rebuild = links_change_lives(w) && seed % 3 == 0 && !w->late_join;
+  links_work(w, w->steps, true);
+  w->may_rebuild = false;
+  if (links_change_lives(w) && seed % 3) (seed % 3 == 1 ? lives_run_twin : lives_unlink)(w);
+  if (links_change_lives(w)) links_work(w, 150, true);
+  if (w->absence) stay_away(w), links_work(w, 100, true);
+  if (links_have_all_types(w) && seed % 5 == 0) lives_change_family(w);
+  links_heal(w);
   check_end(w);
   links_trace(w, NULL, "all keys are deleted");
   EACH_CLUSTER(c, w) clients_delete_all(c);
@@ -261,6 +277,7 @@ uint64_t links_run(uint64_t seed, bool trace, struct sim_stats *stats) {
   stats->events += w->commits;
   stats->virtual_ns += w->now % DAY;
   EACH_CLUSTER(c, w) cluster_destroy(c);
+  EACH_LINK(l, w) buf_free(&l->memory.wanted);
   free(w);
   return hash;
 }

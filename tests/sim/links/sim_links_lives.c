@@ -1,0 +1,223 @@
+/* Episodes in a cluster's life: a copy runs beside it, it unlinks its keys, or a prefix gets another family of rules.
+ */
+#include <stdlib.h>
+
+#include "tests/sim/links/sim_links.h"
+
+#define SWAP(type, a, b)                                                                                               \
+  do {                                                                                                                 \
+    type swapped = (a);                                                                                                \
+    (a) = (b), (b) = swapped;                                                                                          \
+  } while (0)
+
+static struct cluster *draw_writer(struct linked_world *w) {
+  struct cluster *c = &w->clusters[rng_below(&w->r_fault, CLUSTERS)];
+  return c->writes ? c : &w->clusters[1];
+}
+
+/* Afterwards, every cluster knows all that the others know, and only a restore can lose that. */
+static void come_to_rest(struct linked_world *w) {
+  links_heal(w);
+  links_settle(w);
+  EACH_CLUSTER(c, w) cluster_secure(c);
+}
+
+/* ---- twins ----------------------------------------------------------------------------------------- */
+
+static struct linked_link *copy_link(struct linked_world *w, const struct linked_link *like) {
+  struct linked_link *l = &w->links[w->links_n++];
+  *l = (struct linked_link){.from = like->from, .to = like->to, .groups = like->groups, .delay_ns = like->delay_ns};
+  memcpy(l->name, like->name, sizeof l->name);
+  return l;
+}
+
+/* The twin has the links of the original. Returns a new link, with which another cluster pulls from the twin. */
+static struct linked_link *start_twin(struct cluster *c) {
+  struct linked_world *w = c->w;
+  const struct linked_link *out = NULL;
+  w->twin = (struct cluster){
+      .w = w, .index = c->index, .name = {c->name[0]}, .groups = c->groups, .writes = c->writes, .lacks_rights = true};
+  w->twin.clock_offset_ns = c->clock_offset_ns;
+  w->twin.has_follower = c->has_follower;
+  cluster_copy(&w->twin, c);
+  EACH_LINK(l, w) {
+    if (l->to == c) copy_link(w, l)->to = &w->twin;
+    if (l->from == c && l->to->writes && (!out || rng_percent(&w->r_fault, 50))) out = l;
+  }
+  if (!out) links_violation(w, c, "no unexpected error", "no cluster that writes pulls from it");
+  struct linked_link *added = copy_link(w, out);
+  added->from = &w->twin;
+  added->name[0] = 'T';
+  added->must_refuse = true;
+  w->stats->linked_twins++;
+  return added;
+}
+
+/* From here on, the copy is the cluster and the original is the twin. The machines keep their connections. */
+static void change_places(struct cluster *c, struct cluster *twin) {
+  SWAP(struct machine *, c->primary, twin->primary);
+  SWAP(struct machine *, c->follower, twin->follower);
+  SWAP(struct commit *, c->head, twin->head);
+  SWAP(uint64_t, c->next_conflict, twin->next_conflict);
+  c->primary->cluster = c->follower->cluster = c;
+  twin->primary->cluster = twin->follower->cluster = twin;
+  c->checked_lsn = twin->checked_lsn = c->down_until = 0;
+  c->was_replaced = true;
+  twin->lacks_rights = false;
+  c->w->sums_were_abandoned = true;
+  EACH_LINK(l, c->w) {
+    l->from = l->from == c ? twin : l->from == twin ? c : l->from;
+    l->to = l->to == c ? twin : l->to == twin ? c : l->to;
+  }
+}
+
+/* The operator points a link at the cluster that remains. */
+static void repoint(struct linked_link *l, struct cluster *c) {
+  link_disconnect(l);
+  if (l->from == &c->w->twin) l->from = c;
+  if (l->to == &c->w->twin) l->to = c;
+  l->is_refused = l->must_refuse = false;
+}
+
+static void replace_original(struct cluster *c, struct linked_link *added) {
+  struct linked_world *w = c->w;
+  cluster_secure(c);
+  cluster_secure(added->to);
+  change_places(c, &w->twin);
+  added->must_refuse = added->is_refused = false;
+  links_declare_now(added->to, c);
+  cluster_secure(added->to);
+  EACH_LINK(l, w) l->must_refuse = l->from == &w->twin && l->to == added->to;
+  for (unsigned i = 0; i < 4; i++) {
+    links_work(w, 40, true);
+    EACH_LINK(l, w) {
+      if (!l->is_refused || l->from != &w->twin) continue;
+      cluster_secure(l->to);
+      repoint(l, c);
+    }
+  }
+  come_to_rest(w);
+  links_trace(w, &w->twin, "it must know by now that it was replaced");
+  w->twin.lacks_rights = true;
+  for (unsigned i = 0; i < ITEMS; i++) clients_write_item(&w->twin, i);
+  links_work(w, 20, false);
+}
+
+void lives_run_twin(struct linked_world *w) {
+  struct cluster *c = draw_writer(w);
+  const unsigned links_n = w->links_n;
+  come_to_rest(w);
+  if (!c->backup.commit || rng_percent(&w->r_fault, 50)) cluster_back_up(c);
+  links_work(w, 40, false);
+  struct linked_link *added = start_twin(c);
+  if (rng_percent(&w->r_fault, 30)) {
+    cluster_stop(c, CLEAN_STOP);
+    c->down_until = w->now + 2 * SEC;
+  }
+  links_work(w, 150, true);
+  if (rng_percent(&w->r_fault, 60)) replace_original(c, added);
+
+  links_trace(w, &w->twin, "the twin is shut down");
+  cluster_stop(&w->twin, CRASH);
+  EACH_LINK(l, w) link_disconnect(l);
+  EACH_CLUSTER(each, w) cluster_secure(each);
+  link_remove_now(added);
+  cluster_forgive(c, c->head);
+  while (w->links_n > links_n) buf_free(&w->links[--w->links_n].memory.wanted);
+  EACH_LINK(l, w) repoint(l, c);
+  cluster_destroy(&w->twin);
+  w->twin.w = NULL;
+}
+
+/* ---- unlinking ------------------------------------------------------------------------------------- */
+
+/* Returns a group that has links of its own in the cluster, or else all of its groups. */
+static unsigned draw_groups(struct cluster *c) {
+  unsigned groups = (unsigned)rng_between(&c->w->r_fault, 1, BOTH_GROUPS) & c->groups;
+  EACH_LINK(l, c->w)
+  if ((l->from == c || l->to == c) && l->groups & groups) groups |= l->groups;
+  return groups ? groups : c->groups;
+}
+
+/* Increments would count twice, and only the home may bring its keys. */
+static bool may_stay(struct cluster *c, unsigned i) {
+  const struct item *item = &c->w->items[i];
+  return c->writes && item->rule != MERGE_BOUNDED && item->rule != MERGE_HOME && !item->counts && !item->expires &&
+         !shows_ttl(c, i);
+}
+
+void lives_unlink(struct linked_world *w) {
+  struct cluster *c = draw_writer(w);
+  const unsigned groups = draw_groups(c);
+  struct merge_unlinking x = {group_prefix(groups), DW_MERGE_FORCE};
+  if (w->late_join) come_to_rest(w);
+  EACH_LINK(l, w)
+  if (l->to == c && l->groups & groups) link_remove_now(l);
+  cluster_secure(c);
+  links_trace(w, c, "%.*s is unlinked", (int)x.prefix.size, (const char *)x.prefix.data);
+  struct commit *last_linked = c->head;
+  c->unlinked = groups;
+  c->was_unlinked = w->has_two_homes = w->sums_were_abandoned = w->collected_early = true;
+  cluster_write_now(c, merge_decide_unlink, &x);
+  for (struct commit *at = c->head; at != last_linked; at = at->parent) {
+    at->last_linked = last_linked;
+    for (unsigned i = 0; i < ITEMS; i++)
+      if (groups >> w->items[i].group & 1) at->has[i] = 0;
+  }
+  cluster_stop(c, CLEAN_STOP); /* this ends the writes that wait, and relinking needs a new epoch */
+  cluster_secure(c);
+  for (unsigned i = 0; i < ITEMS; i++)
+    if (groups >> w->items[i].group & 1 && (!may_stay(c, i) || rng_percent(&w->r_fault, 40))) clients_delete(c, i);
+  cluster_secure(c);
+  links_work(w, (unsigned)rng_between(&w->r_fault, 20, 200), true);
+
+  cluster_secure(c);
+  links_trace(w, c, "it is linked again");
+  cluster_write_now(c, merge_decide_relink, &x);
+  clients_link(c);
+  cluster_secure(c);
+  cluster_forgive(c, c->head);
+  c->unlinked = 0;
+  w->stats->linked_unlinks++;
+}
+
+/* ---- another family of rules ----------------------------------------------------------------------- */
+
+static void set_rule_now(struct cluster *c, dw_bytes prefix, const char *rule) {
+  struct merge_rule_change change = {.prefix = prefix, .rule = rule};
+  cluster_secure(c);
+  links_trace(c->w, c, "the rule of %.*s is set to %s", (int)prefix.size, (const char *)prefix.data, rule);
+  MUST(c, merge_scan_for_rule(cluster_engine(c), &change));
+  cluster_write_now(c, merge_decide_rule, &change);
+}
+
+static void work_on(struct linked_world *w, unsigned item) {
+  for (unsigned n = 0; n < 10; n++) {
+    clients_write_item(&w->clusters[rng_below(&w->r_work, CLUSTERS)], item);
+    links_work(w, 4, false);
+  }
+}
+
+/* A deleted string becomes a counter or a hash, while some clusters still have its record. The conflict logs keep the
+ * string's values, so no cluster may restart afterwards. */
+void lives_change_family(struct linked_world *w) {
+  const unsigned i = (unsigned)model_item_of(w, (dw_bytes){"kal0", KEY_BYTES}, (dw_bytes){0});
+  const bool hash = rng_percent(&w->r_fault, 50);
+  struct item *item = &w->items[i];
+  work_on(w, i);
+  item->is_frozen = true;
+  come_to_rest(w);
+  EACH_CLUSTER(c, w) clients_delete(c, i);
+  w->collect_ppm /= 10;
+  links_work(w, 40, false);
+  w->changed_family = true;
+  EACH_CLUSTER(c, w) {
+    set_rule_now(c, (dw_bytes){item->key, 3}, hash ? "hash" : "counter");
+    links_work(w, (unsigned)rng_below(&w->r_fault, 20), false);
+  }
+  item->rule = hash ? MERGE_HASH : MERGE_COUNTER;
+  item->field = hash ? 'x' : 0;
+  item->counts = item->resets = true;
+  item->touched = item->is_frozen = false;
+  work_on(w, i);
+}
