@@ -54,7 +54,7 @@ static int learn_dropped(struct merge_state *s, const struct merge_rows *sent, c
       &s->progress, &(struct merge_row){.kind = ROW_DROPPED, .origin = row.origin, .number = row.number}, changed);
 }
 
-int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress) {
+int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress, bool *any) {
   struct merge *m;
   struct merge_rows sent = {0};
   struct merge_row row;
@@ -65,6 +65,7 @@ int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress) {
   if (rc == DW_OK && find_skipped(&m->state, &sent, seen, &row))
     rc = merge_rows_raise(&m->state.progress, &row, &changed);
   merge_rows_free(&sent);
+  *any = changed;
   if (changed) m->trigger->loaded = false;
   if (rc || !changed) return rc;
   rc = merge_save_settings(m, v, out); /* links read the summary again before they send such a commit */

@@ -291,6 +291,11 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   return link_bytes_keep(&p->snapshot_progress, m->progress);
 }
 
+static bool has_other_links(struct link_puller *p) {
+  size_t count = 0;
+  return link_settings_list(p->opt.engine, NULL, NULL, 0, &count) != DW_OK || count > 1;
+}
+
 /* The snapshot's last write has its progress. Otherwise another link could bring back what the source has deleted. */
 static int take_records(struct link_puller *p, const struct link_message *m) {
   int rc = link_snapshot_take(&p->snapshot, m, &link_writer_batch(p->writer)->entries, &p->opt.report->changes);
@@ -299,6 +304,7 @@ static int take_records(struct link_puller *p, const struct link_message *m) {
   p->opt.memory->wanted.len = 0;
   rc = link_bytes_keep(&link_writer_batch(p->writer)->progress, link_bytes_of(&p->snapshot_progress));
   link_writer_batch(p->writer)->ends_snapshot = true;
+  link_writer_batch(p->writer)->may_compare_again = !p->opt.memory->compares_again && has_other_links(p);
   begin_stream(p, &p->snapshot_position);
   p->must_write = true;
   return rc;
@@ -461,6 +467,8 @@ int link_puller_step(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
   if (p->waiting.len) *due_ns = now_ns + NEEDS_POLL_NS;
   while ((rc = link_writer_take_result(p->writer, &merged, &p->opt.memory->wanted)) == DW_OK) {
     p->opt.report->cannot_merge = false;
+    if (merged.ends_snapshot && (p->opt.memory->compares_again = merged.may_compare_again))
+      return dw_fail(DW_STALE, "the link connects again to compare what other links have merged during its snapshot");
     note_merged(p, &merged, now_ns);
   }
   return rc == DW_WOULD_BLOCK ? write_batch(p, now_ns, due_ns) : merge_failed(p, rc);

@@ -34,6 +34,7 @@ uint64_t link_yield_until_ns(dw_link_priority, unsigned behind, uint64_t now_ns)
 struct link_memory {
   struct buf wanted;       /* as in struct link_message */
   uint64_t relay_until_ns; /* a direct link has fallen behind, so the source should leave out nothing until then */
+  bool compares_again;     /* the next snapshot is a second pass, so it needs no third */
 };
 
 struct link_puller_options {

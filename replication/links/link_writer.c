@@ -32,7 +32,7 @@ struct write {
   struct buf erasures;      /* of dw_bytes: the records that a worker has passed */
   struct merge_content content;
   dw_bytes last_key; /* of the record that was merged last */
-  bool partly;
+  bool partly, lacks_deletes;
   bool done; /* guarded by mu */
   int rc;
   struct dw_message why;
@@ -221,7 +221,8 @@ static int merge_batch(struct write *write, struct write_view *v, dw_batch *out)
   for (size_t i = 0; rc == DW_OK && i < write->erasures.len / sizeof(dw_bytes); i++)
     rc = erasure_arrival_import(&arrival, ((const dw_bytes *)(void *)write->erasures.data)[i]);
   if (rc || write->partly || !b->progress.len) return rc;
-  if (b->ends_snapshot && (rc = merge_note_skipped(v, out, link_bytes_of(&b->progress)))) return rc;
+  if (b->ends_snapshot && (rc = merge_note_skipped(v, out, link_bytes_of(&b->progress), &write->lacks_deletes)))
+    return rc;
   return merge_incoming_progress(v, out, arrival.prefixes, link_bytes_of(&b->progress));
 }
 
@@ -252,6 +253,10 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   stored = write->place;
   if (!w->holds_position) stored.stored_ms = write_view_now_ms(v);
   stored.age = age;
+  if (write->lacks_deletes && write->batch.may_compare_again) {
+    stored.has_position = write->batch.has_position = false;
+    stored.generation = write_view_lsn(v);
+  }
   return rc ? rc : link_place_put(out, w->name, &stored);
 }
 
@@ -352,5 +357,6 @@ int link_writer_take_result(struct link_writer *w, struct link_batch *out, struc
   if (write->rc && write->content.needs_copy) (void)link_bytes_keep(wanted, write->last_key); /* or it fails again */
   batch_free(&write->batch);
   *out = write->batch;
+  out->may_compare_again &= write->lacks_deletes;
   return dw_fail_again(write->rc, &write->why);
 }

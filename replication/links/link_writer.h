@@ -13,6 +13,9 @@ struct link_batch {
   struct buf entries;
   struct buf progress; /* the writes that this cluster has once the entries are merged; may be empty */
   bool has_position, ends_snapshot;
+  /* The write then stores no position, if the source has dropped deletes that this cluster lacks. Another link may have
+   * merged such a key after it was compared. In a result, it tells whether that has happened. */
+  bool may_compare_again;
   bool awaits_record; /* it ends with the pieces of a copy, so it cannot be written yet */
   bool is_closed;     /* it takes no more entries */
   dw_position position;
