@@ -169,10 +169,12 @@ static int find_direct(struct link_puller *p, uint64_t now_ns, struct buf *direc
 static struct link_message hello(struct link_puller *p) {
   struct engine_identity self;
   engine_identity(p->opt.engine, &self);
+  const bool is_new = !get_u64(p->place.origin.cluster); /* such a link merges nothing until the rules agree */
   return (struct link_message){.type = LINK_HELLO,
                                .version = LINK_PROTOCOL,
                                .flags = LINK_CHECKS_ERASURES | LINK_DECOMPRESSES | LINK_ACCEPTS_PART |
-                                        LINK_TAKES_PIECES | (p->place.has_position ? LINK_HAS_POSITION : 0),
+                                        LINK_TAKES_PIECES | (is_new ? 0 : LINK_COMPARES_PART) |
+                                        (p->place.has_position ? LINK_HAS_POSITION : 0),
                                .cluster = self.cluster_id,
                                .name = {p->summary.name, strlen(p->summary.name)},
                                .origin = link_bytes_of(&p->summary.origin),
@@ -240,8 +242,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   char source[DW_LINK_NAME_BYTES];
   reply_copy_printable(source, sizeof source, m->name);
   struct merge_origin_bytes origin;
-  if (m->origin.size != sizeof origin || (m->disagreement.size && !(m->flags & LINK_HAS_POSITION)))
-    return dw_fail(DW_CORRUPT, "a link message is damaged");
+  if (m->origin.size != sizeof origin) return dw_fail(DW_CORRUPT, "a link message is damaged");
   memcpy(&origin, m->origin.data, sizeof origin);
   if (get_u64(p->place.origin.cluster) && get_u64(p->place.origin.cluster) != get_u64(origin.cluster))
     return stop(p, dw_fail(DW_DIVERGED,
@@ -264,6 +265,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                                         .source_lost_commits = m->flags & LINK_LOST_COMMITS,
                                         .families = p->summary.families,
                                         .held = m->disagreement.size ? &m->position : NULL,
+                                        .stores_no_position = m->disagreement.size && !(m->flags & LINK_HAS_POSITION),
                                         .epoch = p->epoch,
                                         .wake = p->opt.wake,
                                         .arg = p->opt.arg};
@@ -275,7 +277,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   p->must_write = p->place.has_position && memcmp(&origin, &p->place.origin, sizeof origin) != 0;
   memcpy(r->source, source, sizeof source);
   reply_copy_printable(r->disagreement, sizeof r->disagreement, m->disagreement);
-  r->held_lsn = m->position.lsn;
+  r->held_lsn = m->flags & LINK_HAS_POSITION ? m->position.lsn : 0;
   r->connections++;
   r->end_lsn = m->position.lsn;
   r->merged_lsn = p->written_lsn = m->flags & LINK_HAS_POSITION ? m->position.lsn : 0;
@@ -283,12 +285,12 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
     begin_stream(p, &m->position);
     return DW_OK;
   }
-  p->snapshot = (struct link_snapshot){.local = p->local, .prefixes = &p->prefixes};
+  p->snapshot = (struct link_snapshot){.local = p->local, .prefixes = &p->prefixes, .is_partial = m->disagreement.size};
   p->snapshot_position = m->position;
   p->stage = COMPARING;
   r->state = DW_LINK_SNAPSHOT;
   r->snapshots++;
-  return link_bytes_keep(&p->snapshot_progress, m->progress);
+  return p->snapshot.is_partial ? DW_OK : link_bytes_keep(&p->snapshot_progress, m->progress);
 }
 
 static bool has_other_links(struct link_puller *p) {
@@ -298,13 +300,14 @@ static bool has_other_links(struct link_puller *p) {
 
 /* The snapshot's last write has its progress. Otherwise another link could bring back what the source has deleted. */
 static int take_records(struct link_puller *p, const struct link_message *m) {
-  int rc = link_snapshot_take(&p->snapshot, m, &link_writer_batch(p->writer)->entries, &p->opt.report->changes);
-  link_writer_batch(p->writer)->awaits_record = p->snapshot.has_pieces;
+  struct link_batch *batch = link_writer_batch(p->writer);
+  int rc = link_snapshot_take(&p->snapshot, m, &batch->entries, &p->opt.report->changes);
+  batch->awaits_record = p->snapshot.has_pieces;
   if (rc || !link_snapshot_is_complete(&p->snapshot)) return rc;
   p->opt.memory->wanted.len = 0;
-  rc = link_bytes_keep(&link_writer_batch(p->writer)->progress, link_bytes_of(&p->snapshot_progress));
-  link_writer_batch(p->writer)->ends_snapshot = true;
-  link_writer_batch(p->writer)->may_compare_again = !p->opt.memory->compares_again && has_other_links(p);
+  rc = link_bytes_keep(&batch->progress, link_bytes_of(&p->snapshot_progress));
+  batch->ends_snapshot = true;
+  batch->is_closed = batch->may_compare_again = !p->opt.memory->compares_again && has_other_links(p);
   begin_stream(p, &p->snapshot_position);
   p->must_write = true;
   return rc;

@@ -35,7 +35,7 @@ static int list_differences(struct link_snapshot *s, const struct link_message *
     const int order = rc            ? 1
                       : !has_theirs ? -1
                                     : key_cmp(ours.key.data, ours.key.size, theirs.key.data, theirs.key.size);
-    if (order || s->has_pieces || !link_bytes_equal(ours.record, theirs.record)) {
+    if (order < 0 ? !s->is_partial : order || s->has_pieces || !link_bytes_equal(ours.record, theirs.record)) {
       if ((rc = link_entry_append(out, order < 0 ? &(struct link_entry){.key = ours.key} : &theirs))) return rc;
       *count += order >= 0;
       s->has_pieces = false;

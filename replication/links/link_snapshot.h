@@ -9,6 +9,7 @@
 struct link_snapshot {
   dw_snapshot *local;
   const struct link_prefixes *prefixes;
+  bool is_partial; /* the source leaves out some keys, so a missing record does not mean that it was dropped */
   /* The rest is private. */
   struct link_walk asking, comparing;
   struct buf asked_to, next_to, answered_to;

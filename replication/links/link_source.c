@@ -391,7 +391,8 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
   if (rc == DW_OK) rc = write_history(s, &s->entries);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
   if (rc == DW_OK && s->hello.wanted.size && (rc = find_wanted(s)) && rc != DW_NOT_FOUND) return rc;
-  if (rc && s->known.disagreement) return permanent(s, compare_rules(s, NULL));
+  if (rc && s->known.disagreement && !(s->hello.flags & LINK_COMPARES_PART))
+    return permanent(s, compare_rules(s, NULL));
   merge_note_puller(s->e, s->known.at_start, link_merge_prefixes(&s->prefixes));
   *m = (struct link_message){.type = LINK_WELCOME,
                              .disagreement = {s->disagreement.text, strlen(s->disagreement.text)},
@@ -453,6 +454,12 @@ static int open_copy(struct link_source *s, const struct link_entry *entry) {
   return s->has_copied ? merge_copy_open(&s->copy, s->snapshot, entry->key, entry->record) : DW_OK;
 }
 
+static bool is_held_back(const struct link_source *s, const struct link_entry *entry) {
+  struct slice key;
+  return s->known.disagreement && link_record_matches(&s->prefixes, entry->key, &key) &&
+         merge_disagreement_covers(s->known.disagreement, key);
+}
+
 /* A message ends before a copy, even if it is empty, and each piece has a message of its own. So nothing comes between
  * the pieces and their record. */
 static int copy_range(struct link_source *s, size_t bytes, struct link_message *m) {
@@ -460,7 +467,13 @@ static int copy_range(struct link_source *s, size_t bytes, struct link_message *
   const bool has_piece = s->copy.is_open;
   int rc = has_piece ? merge_copy_next(&s->copy, bytes, link_piece_append, &s->entries) : DW_OK;
   if (rc) return rc;
+  size_t held = 0;
   while ((rc = link_walk_peek(&s->walk, s->request.to, &entry)) == DW_OK && s->entries.len < bytes && !has_piece) {
+    if (is_held_back(s, &entry)) {
+      if (++held > LINK_RANGE_RECORDS) break;
+      link_walk_next(&s->walk);
+      continue;
+    }
     if ((rc = open_copy(s, &entry))) return rc;
     if (s->copy.is_open) break;
     if ((rc = link_entry_append(&s->entries, &entry))) return rc;

@@ -47,7 +47,7 @@ struct link_writer {
   struct link_prefixes prefixes;
   struct merge_source source;
   uint64_t epoch, families;
-  bool holds_position;
+  bool holds_position, stores_no_position;
   dw_lsn source_lsn, reached_lsn; /* as for link_age_update */
   bool source_lost_commits;       /* as in struct erasure_arrival */
   struct erasure_link *erasures;
@@ -117,6 +117,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   w->place.incarnation = o->source.incarnation;
   w->families = o->families;
   w->holds_position = o->held != NULL;
+  w->stores_no_position = o->stores_no_position;
   if (o->held) w->place.position = *o->held;
   w->accepted = o->place.sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
@@ -253,6 +254,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   stored = write->place;
   if (!w->holds_position) stored.stored_ms = write_view_now_ms(v);
   stored.age = age;
+  stored.has_position &= !w->stores_no_position;
   if (write->lacks_deletes && write->batch.may_compare_again) {
     stored.has_position = write->batch.has_position = false;
     stored.generation = write_view_lsn(v);

@@ -34,6 +34,7 @@ struct link_writer_options {
   bool source_lost_commits; /* likewise */
   uint64_t families;        /* of the summary in HELLO */
   const dw_position *held;  /* if the source leaves out some keys, the position to store instead of later ones */
+  bool stores_no_position;  /* likewise, if the link began with a snapshot */
   uint64_t epoch;           /* writes fail in any other epoch */
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);

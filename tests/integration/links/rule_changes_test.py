@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 from markers import deliver, pass_tolerance, pull, start_named
-from nodes import dabbawal
+from nodes import dabbawal, faked_clock
 from processes import await_, eventually
 from scenes import PASSWORD, add_user, play, says
 
@@ -44,6 +44,23 @@ def a_disagreement_holds_back_only_its_prefix(a, b):
     set_rule(b, "likes:", "counter")
     await_replies((a, b), ["GET likes:1", "TTL likes:1"], ["105", -1])
     await_link(b, "streaming")
+
+
+def a_snapshot_brings_the_keys_whose_rules_agree(a, b):
+    link(a, b)
+    a.set("likes:old", 1)
+    deliver(a, b)
+    b.stop()
+    set_rule(a, "likes:", "counter")
+    a.pipeline(*[f"INCR likes:{n}" for n in range(600)], "SET order 1")
+    b.env = faked_clock(FAKETIME="+8d")  # its position is too old
+    b.start()
+    await_replies([b], ["GET order"], ["1"])
+    a.set("order", 2)
+    await_replies([b], ["MGET order likes:1 likes:old"], [["2", None, "1"]])
+    await_link(b, "stopped")
+    set_rule(b, "likes:", "counter")
+    await_replies((a, b), ["MGET likes:1 likes:599 likes:old"], [["1", "1", "1"]])
 
 
 def deleting_the_keys_ends_a_disagreement_about_their_type(a, b):
@@ -110,5 +127,6 @@ def a_home_must_be_a_known_cluster(a, b):
     await_("the move", lambda: b.ask("INCR", "balance:1") == 1)
 
 
-play(a_disagreement_holds_back_only_its_prefix, deleting_the_keys_ends_a_disagreement_about_their_type,
+play(a_disagreement_holds_back_only_its_prefix, a_snapshot_brings_the_keys_whose_rules_agree,
+     deleting_the_keys_ends_a_disagreement_about_their_type,
      one_command_changes_all_clusters_or_none, an_old_conflict_does_not_delete_a_key_of_the_new_type, a_home_must_be_a_known_cluster)
