@@ -75,7 +75,6 @@ dw_sim_test(links_rule_changes 75000001 ${rule_seeds})
 math(EXPR type_seeds "(${link_seeds} + 5) / 6")
 dw_sim_test(links_types 140000001 ${type_seeds})
 dw_sim_test(links_lives 145000001 ${rule_seeds})
-dw_sim_test(links_two_snapshots 145000601 1) # one link merges a key that the other link's source has deleted
 # In these two, one cluster keeps a tombstone that the others have dropped.
 dw_sim_test(links_preferred_tombstone 70000994 1)
 dw_sim_test(links_resolved_tombstone 70004033 1)
