@@ -266,10 +266,10 @@ static int decide_restore(void *arg, struct write_view *v, dw_batch *out) {
 
 static int restore(void *arg, const dw_conflict *c) {
   struct restore *r = arg;
-  r->conflict = c;
   if (c->is_description)
     return dw_fail(DW_INVALID, "this conflict only describes what was lost. Add increments again by hand, and take a "
                                "collection from a backup of its cluster");
+  r->conflict = c;
   return conditional_write(r->engine, r->options, NULL, &(struct conditional_write){decide_restore, r}, r->lsn);
 }
 
