@@ -497,10 +497,10 @@ class Clusters(Case):
         east.link_remove("other")
         east.merge_set_resolver(None)
         self.assertRaises(d.NotFound, east.merge_forget, "north", force=True)
-        self.assertRaises(d.NotFound, east.merge_replace, "north", east.merge_get_status().incarnation)
+        self.assertRaises(d.NotFound, east.merge_replace, "north", east.merge_status().incarnation)
         self.assertRaises(d.NotFound, east.merge_relink, "")
         east.merge_unlink("", force=True)
-        self.assertEqual(east.merge_get_status().unlinked_prefixes, 1)
+        self.assertEqual(east.merge_status().unlinked_prefixes, 1)
 
     def test_a_prepared_transaction(self):
         db = self.open()

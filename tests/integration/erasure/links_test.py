@@ -163,10 +163,10 @@ def erased_data_that_stays_only_in_the_conflict_log_is_reported(a, c):
     for node in (a, c):
         dabbawal("link", "pause", node.resp, "in")
     erase(a, "cust:1")
-    c.redis.expire("cust:1", 9999)
+    c.redis.append("cust:1", "!")
     c.set("after the change", 1)
-    expired_s = time.time()
-    await_("a later time", lambda: time.time() > expired_s + 0.01)
+    changed_s = time.time()
+    await_("a later time", lambda: time.time() > changed_s + 0.01)
     a.set("cust:1", "newer")
     dabbawal("link", "resume", a.resp, "in")
     await_("the conflict", lambda: a.redis.exists("after the change"))
