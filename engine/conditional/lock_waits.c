@@ -116,6 +116,7 @@ REQUIRES_MU static void requeue(dw_engine *e, bool check_locks) {
     }
   }
   w->timed_out = false;
+  if (ready.head) hold_cancel(&e->writers.hold); /* their threads sleep, so none would end the hold in time */
   request_list_join(&ready, &e->writers.queue);
   request_list_take(&e->writers.queue, &ready);
 }

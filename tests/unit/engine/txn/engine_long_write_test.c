@@ -98,6 +98,16 @@ static bool has_lock(char *key) {
   return conditional_write(e, NULL, NULL, &(struct conditional_write){look_for_lock, key}, NULL) == DW_CONFLICT;
 }
 
+/* Begins the hold only once the waiting write's thread sleeps. */
+static bool holds_log_for_two_writers(void) {
+  engine_lock(e);
+  const struct write_request *r = e->writers.lock_waits.list.head;
+  const bool sleeps = r && r->signal == SIGNAL_ASLEEP;
+  if (sleeps) e->writers.hold.target = 2;
+  engine_unlock(e);
+  return sleeps;
+}
+
 static void setup(void) {
   engine_fixture_start();
   options.durability = DW_DURABILITY_OS;
@@ -137,6 +147,17 @@ START_TEST(it_keeps_its_place_among_the_writes_of_its_thread_and_outlasts_its_ti
   w.is_open = true;
   AWAIT("the later write", later != PENDING);
   ck_assert(w.rc == DW_OK && later == DW_OK);
+}
+END_TEST
+
+/* A sync may begin such a hold while the queue is empty. */
+START_TEST(it_commits_while_the_log_is_held_for_more_writers) {
+  struct writer w = {.name = 'w', .keys = {"a", "b"}, .timeout_ms = 3600000};
+  bring_to_gate(&w);
+  AWAIT("its thread to sleep", holds_log_for_two_writers());
+  w.is_open = true;
+  AWAIT("the commit", w.rc == DW_OK);
+  OK(finish(&w));
 }
 END_TEST
 
@@ -294,6 +315,7 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, engine_fixture_end);
   tcase_add_test(t, only_writers_of_its_keys_wait);
   tcase_add_test(t, it_keeps_its_place_among_the_writes_of_its_thread_and_outlasts_its_timeout);
+  tcase_add_test(t, it_commits_while_the_log_is_held_for_more_writers);
   tcase_add_test(t, in_a_deadlock_the_younger_one_starts_again);
   tcase_add_test(t, more_of_them_than_workers_all_finish);
   tcase_add_test(t, it_reads_a_write_that_was_not_applied_at_its_start);
