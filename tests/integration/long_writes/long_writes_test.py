@@ -309,7 +309,8 @@ def a_switchover_ends_a_script_without_effect(old, new):
     with lock(old, "redis.call('SET', 'k', 1)") as script:
         dabbawal("switchover", old.address, new.address)
         says(error_of(script), "READONLY")
-    assert new.call("GET", "k") is None and not info(old, "dw_long_writes_running")
+    await_("the worker to end", lambda: not info(old, "dw_long_writes_running"))  # it outlives the reply
+    assert new.call("GET", "k") is None
     with Router(old.processes, new).start().connect() as client:
         assert client.call("EVAL", f"{SPIN} return redis.call('INCR', 'k')", 0) == 1
 

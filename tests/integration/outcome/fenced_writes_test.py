@@ -43,13 +43,14 @@ KEY_WRITES = f"""
 ONE_AT_A_TIME = """
     DW.FORCE COMMIT $prepared|DW.FORCE ABORT $prepared|DW.FORCE FORGET $unconfirmed
     DW.CONFLICTS RESTORE $conflict|DW.LINK PAUSE far|DW.LINK RESUME far|DW.LINK REMOVE far|DW.LINK ADD other $unused PREFIX both:
-    DW.RESIDENCY FORGET far|DW.MERGE FORGET far FORCE|DW.MERGE SET best: script:1|DW.RESOLVER SET best: return(1)|DW.RESOLVER REMOVE best:
+    DW.MERGE REPLACE far 0123456789abcdef|DW.RESIDENCY FORGET far|DW.MERGE FORGET far FORCE|DW.MERGE SET best: script:1|DW.RESOLVER SET best: return(1)|DW.RESOLVER REMOVE best:
     DW.MERGE REMOVE best:|DW.POLICY SET PREFIX pay: priority=normal|DW.POLICY REMOVE PREFIX pay:
     DW.RESIDENCY SET ARCHIVE file:///backups eu|DW.RESIDENCY REMOVE ARCHIVE file:///backups
     DW.FEED CREATE reader|DW.FEED ACK reader $position|DW.FEED REMOVE reader|DW.GOON|DW.KEYS ROTATE DATA
     DW.MEMBER SET 3 PRIORITY 77|DW.MEMBER ADD $unused|DW.MEMBER REMOVE $unused|DW.CLUSTER SET REGION-TIMEOUT 9s
     DW.ERASE KEY @s|DW.ERASE PREFIX @s
 """
+UNLINK, RELINK = "DW.MERGE UNLINK both:", "DW.MERGE RELINK both:"
 FLUSHES = "FLUSHDB|FLUSHALL"
 USER_CHANGES, FIRST_USER = "ACL SETUSER ann on|ACL DELUSER ann", ["ACL", "SETUSER", "default", "on", ">secret", "+@all", "~*"]
 UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does these only once
@@ -204,7 +205,7 @@ def has_reply(connection):
 
 def every_command_has_a_sample(cluster):
     covered = set()
-    for sample in samples(f"{UPGRADE}|{FLUSHES}|{USER_CHANGES}|{NAMING}|{KEY_WRITES}|{ONE_AT_A_TIME}"):
+    for sample in samples(f"{UPGRADE}|{FLUSHES}|{USER_CHANGES}|{NAMING}|{UNLINK}|{RELINK}|{KEY_WRITES}|{ONE_AT_A_TIME}"):
         words = sample.split(";")[-1].lower().split()
         covered |= {words[0], "|".join(words[:2])}
     for command in cluster.call("COMMAND"):
@@ -226,7 +227,20 @@ def every_command_reports_its_outcome(processes):
     cluster.make_a_conflict()
     for sample in samples(ONE_AT_A_TIME):
         cluster.check_outcomes(sample)
+    unlinking_reports_its_outcome(cluster)
     only_a_partly_done_change_is_in_doubt_without_followers(cluster)
+
+
+def unlinking_reports_its_outcome(cluster):
+    cluster.call("DW.LINK", "REMOVE", "other")
+    cluster.check_outcomes(UNLINK)
+    # Prefixes lose their merge records in order, so the first one is ready once a later one is.
+    cluster.call("DW.LINK", "ADD", "other", cluster.unused, "PREFIX", "later:")
+    cluster.call("DW.LINK", "REMOVE", "other")
+    cluster.call("DW.MERGE", "UNLINK", "later:")
+    await_("the deletion of the records", lambda: attempt(cluster.call, "DW.MERGE", "RELINK", "later:"))
+    cluster.await_writes()
+    cluster.check_outcomes(RELINK)
 
 
 def only_a_partly_done_change_is_in_doubt_without_followers(cluster):
