@@ -162,11 +162,14 @@ class Cluster:
         self.await_writes()
 
     def check_outcomes(self, *texts):
-        prepared, logged = [self.commands_of(text) for text in texts], []
+        prepared, logged, kept = [self.commands_of(text) for text in texts], [], []
         for text, commands, (reply, before) in zip(texts, prepared, self.fence(prepared), strict=True):
             in_doubt = re.match(r"-(FENCED \S+ \S+ )?INDOUBT( lsn=(\d+))?", reply)
             if text.startswith("DW.OUTCOME"):  # an LSN would say that the token's write is in the log, and not its revocation
                 assert reply.startswith("-") and "lsn=" not in reply, reply
+                continue
+            if text.startswith("DW.ERASE") and reply.startswith("-FENCED") and not in_doubt:  # it waited for a background commit
+                kept.append(commands[0][2])
                 continue
             assert in_doubt, f"{text} was logged, but the reply is {reply}"
             if not text.startswith("DW.ERASE"):  # it waits for its first deletes, before the erasure has an LSN
@@ -178,6 +181,8 @@ class Cluster:
         self.recover()
         for lsn in logged:
             assert self.call("DW.WAIT", lsn) == "OK"
+        for key in kept:
+            assert self.call("EXISTS", key), f"the erasure of {key} was reported as not done"
 
     def make_a_conflict(self):
         far = self.far
