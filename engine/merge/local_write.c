@@ -239,10 +239,10 @@ static int apply_change(struct local *l, const struct wal_commit *commit, const 
 }
 
 /* A confirmation leaves the counter as it is. But if a restore loses it, the returning record must show that, or the
- * reservation is refunded (recovery_end_refunds). A worker has not locked the counter. */
+ * reservation is refunded (recovery_end_refunds). */
 static int note_confirmation(struct local *l, const struct wal_op *op) {
   struct merge_key k = {0};
-  if (l->m->pending_lsn || !confirms_linked_reservation(&l->m->state, op, &k.key)) return DW_OK;
+  if (!confirms_linked_reservation(&l->m->state, op, &k.key)) return DW_OK;
   int rc = local_load(l, &k);
   if (rc || !l->m->stored.len) return rc;
   const struct merge_writer writer = merge_writer_of(l->m, l->view);

@@ -1,7 +1,7 @@
 /* Keeps an engine's view of the time that linked clusters share (rules/linked_clock.h). exchange.h declares this. */
 #include "engine/clock/cluster_time.h"
 #include "engine/core/access.h"
-#include "engine/merge/state.h"
+#include "engine/merge/recovery/recovery.h"
 #include "wal/base/service/clock.h"
 
 #define HOUR_MS 3600000u
@@ -68,16 +68,25 @@ static bool is_only_pulled_from(const struct merge_state *s) {
   return false;
 }
 
-/* Returns a time that has passed on the clocks of all pullers, or UINT64_MAX if nothing limits it. Until one connects,
- * it counts on from the stored time, so it is behind by about as long as this cluster has been down. The caller holds
- * `clock_mu`. */
+/* The caller of the next two holds `clock_mu`. */
+static bool has_heard_all_pullers(const struct merge *m, const struct merge_state *s) {
+  EACH_ROW(r, &s->progress, ROW_PULLED) {
+    if (r->origin.cluster == s->cluster && puller_only_pulls(s, r->holder, row_prefix(r)) &&
+        linked_clock_lacks(&m->puller_clocks, r->holder))
+      return false;
+  }
+  return true;
+}
+
+/* Returns a time that has passed on the clocks of all pullers, or UINT64_MAX if nothing limits it. Until all have
+ * connected, it counts on from the stored time, so it is behind by about as long as this cluster has been down. */
 static uint64_t pullers_ms(const struct merge *m, const struct merge_state *s, uint64_t monotonic_ms) {
   const uint64_t heard_ms = linked_clock_earliest(&m->puller_clocks, monotonic_ms);
-  if (heard_ms != UINT64_MAX || !is_only_pulled_from(s)) return heard_ms;
+  if (!is_only_pulled_from(s) || (heard_ms != UINT64_MAX && has_heard_all_pullers(m, s))) return heard_ms;
   if (!m->primary_since_ms) return 0;
   const uint64_t up_ms = monotonic_ms - least(m->primary_since_ms, monotonic_ms);
-  if (m->confirmed_ms) return m->confirmed_ms + up_ms;
-  return up_ms < HOUR_MS ? 0 : UINT64_MAX; /* an earlier release stored no time, and its puller may be gone */
+  if (m->confirmed_ms) return least(m->confirmed_ms + up_ms, heard_ms);
+  return up_ms < HOUR_MS ? 0 : heard_ms; /* an earlier release stored no time, and its puller may be gone */
 }
 
 /* The delete reaches all clusters, and two of them cannot tell whose clock is wrong, so the slowest clock decides. */

@@ -13,6 +13,7 @@
 #include "engine/store/store.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 /* The settings and the progress are both lists of rows. If a ROW_LINKED replaces one of a lost history, its `holder`
  * is the LSN that added it, and its `origin.id` is the `first_lost_lsn` of merge_link_prefixes. */
@@ -80,6 +81,9 @@ static inline bool slice_begins(struct slice s, struct slice prefix) {
 }
 static inline bool prefixes_overlap(struct slice a, struct slice b) {
   return slice_begins(a, b) || slice_begins(b, a);
+}
+static inline struct slice narrower_prefix(const struct merge_row *r, struct slice overlapping) {
+  return r->prefix_n > overlapping.n ? row_prefix(r) : overlapping;
 }
 static inline struct slice slice_of_bytes(dw_bytes b) {
   return (struct slice){b.data, b.size};
@@ -189,7 +193,7 @@ struct changed_fields {
   enum collection_operation did; /* 0 if nothing has changed */
 };
 
-/* Only the holder of the log role uses this, except for `upkeep`, `tasks`, `blocked` and the clocks.
+/* Only the holder of the log role uses this, except for `upkeep`, `tasks` and the fields after them.
  * A worker has a copy of its own (worker.c). */
 struct merge {
   struct write_trigger *trigger;
@@ -212,6 +216,8 @@ struct merge {
   struct contacts contacts;      /* in the leader */
   struct merge_upkeep *upkeep;
   struct merge_tasks *tasks;
+  /* The incarnation for which merge_note_earlier_pullers has finished in this epoch, or 0. */
+  atomic_uint_fast64_t knows_pullers;
   pthread_mutex_t blocked_mu; /* guards the next field; no other lock is taken under it */
   char blocked[256];          /* why an existing key cannot be linked, or "" */
   pthread_mutex_t clock_mu;   /* guards the remaining fields in the same way */
@@ -369,8 +375,8 @@ int merge_check_support(const struct merge_state *, struct slice prefix, bool is
  * that an earlier release has seen. The second announces it, and the caller saves the progress. */
 bool merge_find_support(dw_engine *, const struct merge_state *, struct merge_rows *pullers);
 int merge_announce_support(struct merge *, const struct merge_rows *pullers);
-/* Adds a ROW_PULLED in the background for each puller of an earlier release. Returns true if none is left. */
-bool merge_note_earlier_pullers(dw_engine *, const struct merge_state *);
+/* Adds a ROW_PULLED in the background for each puller of an earlier release. Sets `knows_pullers` if none is left. */
+void merge_note_earlier_pullers(dw_engine *, const struct merge_state *);
 
 /* ---- progress.c ------------------------------------------------------------------------------------ */
 

@@ -174,7 +174,7 @@ static int decide_pullers(void *arg, struct write_view *v, dw_batch *out) {
   rc = merge_rows_raise_all(&m->state.progress, rows, &changed);
   if (rc || !changed) return rc;
   if (recovery_is_unfinished(&m->state)) merge_tasks_rescan(m->engine);
-  if (!m->state.pulls) merge_upkeep_settings_changed(m, write_view_lsn(v)); /* for merge_store_time */
+  merge_upkeep_settings_changed(m, write_view_lsn(v)); /* for merge_store_time and `knows_pullers` */
   return merge_save_progress(m, out);
 }
 
@@ -191,17 +191,20 @@ static void write_news(dw_engine *e, struct merge_rows *news, int rc) {
     free_rows(news, rc, 0);
 }
 
-bool merge_note_earlier_pullers(dw_engine *e, const struct merge_state *s) {
-  struct merge_rows *news = calloc(1, sizeof *news);
-  if (!news) return false;
+void merge_note_earlier_pullers(dw_engine *e, const struct merge_state *s) {
+  atomic_uint_fast64_t *known = &merge_of(e)->knows_pullers;
+  struct merge_rows *news = atomic_load(known) == s->recovery.incarnation ? NULL : calloc(1, sizeof *news);
+  if (!news) return;
   const int rc = s->any_linked ? linked_copies_visit(e, add_copy, news) : DW_OK;
   for (size_t i = news->count; i-- > 0;) {
     news->at[i].kind = ROW_PULLED;
     if (!puller_needs_first_row(s, &news->at[i])) merge_rows_remove_one(news, &news->at[i]);
   }
-  const bool is_done = rc == DW_OK && !news->count;
+  if (rc == DW_OK && !news->count) {
+    atomic_store(known, s->recovery.incarnation);
+    if (s->recovery.is_catching_up) merge_tasks_rescan(e);
+  }
   write_news(e, news, rc);
-  return is_done;
 }
 
 /* Once this cluster has extended records, a new puller with an older release must not switch them off. Its link stops

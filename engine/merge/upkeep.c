@@ -28,7 +28,6 @@ struct merge_upkeep {
   uint64_t epoch, next_ns, pass_began_ns;
   uint64_t noted_epoch; /* of the last merge_note_primary */
   uint64_t collected;   /* the progress_hash when the last pass began, or 0 if another pass is needed */
-  bool knows_pullers;   /* merge_note_earlier_pullers has finished in this epoch */
   struct merge_state state;
   struct merge_origin origin;
   uint64_t now_ms; /* merge_expiry_ms when the step began */
@@ -368,7 +367,7 @@ static bool step(dw_engine *e, uint64_t now) {
   int rc = merge_state_and_absence_read(e, &u->state, &u->absence);
   u->aged = false;
   if (rc == DW_OK && u->noted_epoch != u->epoch) merge_note_primary(e, &u->state), u->noted_epoch = u->epoch;
-  if (rc == DW_OK && !u->knows_pullers) u->knows_pullers = merge_note_earlier_pullers(e, &u->state);
+  if (rc == DW_OK) merge_note_earlier_pullers(e, &u->state);
   u->lacks_state = rc != DW_OK;
   const uint64_t wall_ms = engine_env(e)->ops->wall_ns(engine_env(e)) / MS;
   u->now_ms = merge_expiry_ms(e, &u->state, wall_ms);
@@ -412,7 +411,8 @@ uint64_t merge_upkeep_step(dw_engine *e, uint64_t epoch) {
   if (inherits) return engine_format(e) > 1 ? now + RETRY_NS : UINT64_MAX;
   if (u->epoch != epoch) {
     u->epoch = epoch;
-    u->adopting = u->knows_pullers = false;
+    u->adopting = false;
+    atomic_store(&merge_of(e)->knows_pullers, 0);
     u->from.len = u->unlisted.count = u->next_ns = u->collected = 0;
   }
   const bool applies_soon = changed_at > applied;

@@ -8,10 +8,6 @@ static struct merge_origin own_incarnation(const struct merge_state *s) {
   return (struct merge_origin){s->cluster, s->recovery.incarnation};
 }
 
-static struct slice narrower(const struct merge_row *r, struct slice prefix) {
-  return r->prefix_n > prefix.n ? row_prefix(r) : prefix;
-}
-
 /* An incarnation of 0 stands for any. */
 static const struct merge_row *latest_row(const struct merge_rows *rows, uint64_t puller, struct merge_origin source,
                                           struct slice key) {
@@ -32,7 +28,7 @@ static bool is_gone(const struct merge_state *s, uint64_t cluster, struct slice 
   return merge_is_forgotten(s, cluster) || merge_has_left(&s->progress, cluster, key);
 }
 
-static bool only_pulls(const struct merge_state *s, uint64_t cluster, struct slice key) {
+bool puller_only_pulls(const struct merge_state *s, uint64_t cluster, struct slice key) {
   return cluster != s->cluster && !merge_links_back(&s->progress, cluster, key) && !is_gone(s, cluster, key);
 }
 
@@ -44,7 +40,7 @@ static bool may_have_lost_writes(const struct merge_state *s, const struct merge
     source = (struct merge_origin){pulled->origin.cluster,
                                    merge_known_incarnation(&s->progress, s->cluster, pulled->origin.cluster, key)};
   return source.id && !is_valid(latest_row(&s->progress, pulled->holder, source, key)) &&
-         only_pulls(s, pulled->holder, key) && !is_gone(s, source.cluster, key);
+         puller_only_pulls(s, pulled->holder, key) && !is_gone(s, source.cluster, key);
 }
 
 bool pullers_may_have_lost_writes(const struct merge_state *s, struct slice key) {
@@ -52,6 +48,11 @@ bool pullers_may_have_lost_writes(const struct merge_state *s, struct slice key)
     if (slice_begins(key, row_prefix(r)) && may_have_lost_writes(s, r, key)) return true;
   }
   return false;
+}
+
+bool pullers_may_be_unknown(dw_engine *e, const struct merge_state *s) {
+  return s->recovery.is_catching_up && s->any_linked &&
+         atomic_load(&merge_of(e)->knows_pullers) != s->recovery.incarnation;
 }
 
 bool recovery_has_given_up(const struct merge_state *s, uint64_t cluster) {
@@ -62,8 +63,8 @@ bool recovery_has_given_up(const struct merge_state *s, uint64_t cluster) {
 }
 
 bool puller_is_awaited(const struct merge_state *s, const struct merge_row *pulled, struct slice prefix) {
-  return prefixes_overlap(prefix, row_prefix(pulled)) && may_have_lost_writes(s, pulled, narrower(pulled, prefix)) &&
-         !recovery_has_given_up(s, pulled->holder);
+  return prefixes_overlap(prefix, row_prefix(pulled)) &&
+         may_have_lost_writes(s, pulled, narrower_prefix(pulled, prefix)) && !recovery_has_given_up(s, pulled->holder);
 }
 
 /* ---- adding rows ----------------------------------------------------------------------------------- */
@@ -87,8 +88,9 @@ static bool has_only_earlier_writes(dw_engine *e, const struct merge_state *s, c
 static bool lacks_own_puller(const struct merge_state *s, const struct merge_rows *hello, uint64_t puller,
                              struct slice prefix) {
   EACH_ROW(r, &s->progress, ROW_PULLED) {
-    const struct slice keys = narrower(r, prefix);
-    if (r->origin.cluster == puller && prefixes_overlap(prefix, row_prefix(r)) && only_pulls(s, r->holder, keys) &&
+    const struct slice keys = narrower_prefix(r, prefix);
+    if (r->origin.cluster == puller && prefixes_overlap(prefix, row_prefix(r)) &&
+        puller_only_pulls(s, r->holder, keys) &&
         !latest_row(hello, r->holder, (struct merge_origin){puller, 0}, keys) &&
         !merge_links_back(hello, r->holder, keys) && !merge_has_left(hello, r->holder, keys))
       return true;
@@ -121,7 +123,7 @@ enum merge_puller_state puller_judge(dw_engine *e, const struct merge_state *s, 
 
 bool puller_needs_first_row(const struct merge_state *s, struct merge_row *row) {
   row->origin = (struct merge_origin){s->cluster, s->recovery.is_catching_up ? 0 : s->recovery.incarnation};
-  return !is_known(s, row) && only_pulls(s, row->holder, row_prefix(row)) &&
+  return !is_known(s, row) && puller_only_pulls(s, row->holder, row_prefix(row)) &&
          merge_rows_match(&s->settings, ROW_LINKED, row_prefix(row)) &&
          !merge_has_ever_left(&s->progress, s->cluster, row_prefix(row));
 }
@@ -135,7 +137,8 @@ int merge_decide_stop_waiting(void *name, struct write_view *v, dw_batch *out) {
   if (rc) return rc;
   struct merge_state *s = &m->state;
   bool is_one_way = false;
-  EACH_ROW(r, &s->progress, ROW_PULLED) is_one_way |= r->holder == holder && only_pulls(s, holder, row_prefix(r));
+  EACH_ROW(r, &s->progress, ROW_PULLED)
+  is_one_way |= r->holder == holder && puller_only_pulls(s, holder, row_prefix(r));
   EACH_ROW(r, &s->progress, ROW_SEEN) {
     is_one_way |= r->holder == holder && holder != s->cluster && !r->number && s->recovery.is_needed &&
                   !merge_has_pulled(s, holder, row_prefix(r));

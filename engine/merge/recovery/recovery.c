@@ -128,7 +128,7 @@ static bool knows_other_cluster(const struct merge_state *s) {
 int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *waiting) {
   const struct merge_state *s = &m->state;
   if (!s->recovery.is_needed) return DW_OK;
-  unsigned waits = 0;
+  unsigned waits = pullers_may_be_unknown(m->engine, s) ? OTHER_RIGHTS_WAIT : 0;
   for (size_t i = 0; i < s->progress.count && !(waits & OTHER_RIGHTS_WAIT); i++)
     waits |= recovery_waits_for(m->engine, s, &s->progress.at[i]);
   const bool others_wait = waits & OTHER_RIGHTS_WAIT;

@@ -37,6 +37,10 @@ bool recovery_has_given_up(const struct merge_state *, uint64_t cluster); /* see
  * does so for one ROW_PULLED, unless the operator has given those writes up. */
 bool pullers_may_have_lost_writes(const struct merge_state *, struct slice key);
 bool puller_is_awaited(const struct merge_state *, const struct merge_row *, struct slice prefix);
+/* Returns false for this cluster, and for one that links back, is forgotten or has unlinked the key. */
+bool puller_only_pulls(const struct merge_state *, uint64_t cluster, struct slice key);
+/* Returns true while the pullers that an earlier release has recorded may still lack their rows. */
+bool pullers_may_be_unknown(dw_engine *, const struct merge_state *);
 /* These take a ROW_PULLED with a puller and a prefix, and set the origin with which to store it. The second is for a
  * puller that an earlier release has recorded. */
 enum merge_puller_state puller_judge(dw_engine *, const struct merge_state *, const struct merge_rows *hello,

@@ -80,7 +80,7 @@ static uint64_t find_unconfirmed(dw_engine *e, const struct merge_state *s, cons
                                  struct slice prefix) {
   EACH_ROW(r, &s->progress, ROW_SEEN) {
     if (!merge_is_of_other_cluster(s, r) || r->number || !prefixes_overlap(prefix, row_prefix(r))) continue;
-    const struct slice keys = r->prefix_n > prefix.n ? row_prefix(r) : prefix;
+    const struct slice keys = narrower_prefix(r, prefix);
     const enum own_writes has = own_writes_in(e, s, r->holder, &keys, relinked->number);
     if (has == HAS_EARLIER_ONES || (has == HAS_NONE && is_puller(s, r->holder, keys))) return r->holder;
   }
@@ -156,7 +156,7 @@ bool recovery_awaits_others(dw_engine *e, const struct merge_state *s, struct sl
                               : prefixes_overlap(prefix, row_prefix(r)) && causes_wait(e, s, r, NULL))
       return true;
   }
-  return false;
+  return pullers_may_be_unknown(e, s);
 }
 
 /* Returns the row that makes the key wait, or NULL. The first kinds explain the later ones. */
@@ -173,14 +173,23 @@ static const struct merge_row *find_wait(const struct merge *m, struct slice key
   return relinked && find_unconfirmed(m->engine, s, relinked, key) ? relinked : NULL;
 }
 
+static bool awaits_list_of_pullers(const struct merge *m, struct slice key) {
+  return pullers_may_be_unknown(m->engine, &m->state) && has_right(&m->state, key);
+}
+
 bool recovery_waits(const struct merge *m, struct slice key) {
-  return find_wait(m, key) != NULL;
+  return find_wait(m, key) || awaits_list_of_pullers(m, key);
 }
 
 int recovery_check(const struct merge *m, struct slice key, const char *action) {
   const struct merge_state *s = &m->state;
   const struct merge_row *r = find_wait(m, key);
-  if (!r) return DW_OK;
+  if (!r && !awaits_list_of_pullers(m, key)) return DW_OK;
+  if (!r)
+    return dw_fail(DW_CONFLICT,
+                   "nothing was done: this cluster was restored from a backup, copied or promoted by force, so it "
+                   "cannot %s until it has listed the clusters that pull from it; try again",
+                   action);
   if (r->kind == ROW_NEW_LINK)
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this cluster cannot %s until its link %s has caught up. If that was removed, add "
@@ -199,13 +208,13 @@ int recovery_check(const struct merge *m, struct slice key, const char *action) 
   const struct merge_text name = merge_cluster_name(s, r->holder);
   if (r->kind == ROW_PULLED)
     return dw_fail(DW_CONFLICT,
-                   "nothing was done: this cluster cannot %s, because %s, which only pulls, may hold lost writes. Let "
-                   "it connect, pull from it, or run `dabbawal merge stop-waiting`",
+                   "nothing was done: this cluster cannot %s, because %s, which only pulls, may have writes that this "
+                   "one has lost. Let it connect, pull from it, or run `dabbawal merge stop-waiting`",
                    action, name.text);
   if (s->recovery.is_replaced)
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this restored or replaced cluster cannot %s until it has caught up with the "
-                   "cluster %s, which knows another cluster by this name; check its links",
+                   "cluster %s, which knows another cluster by this name; see `dabbawal link list` there",
                    action, name.text);
   return dw_fail(
       DW_CONFLICT,

@@ -1,8 +1,6 @@
 /* See linked_clock.h. */
 #include "engine/merge/rules/linked_clock.h"
 
-#include <stdbool.h>
-
 #include "dabbawal_merge.h"
 #include "engine/merge/rules/hybrid_clock.h"
 
@@ -58,6 +56,12 @@ uint64_t linked_clock_largest_offset(const struct linked_clock *c, uint64_t wall
       largest = greatest(largest, greatest(theirs, wall_ms) - least(theirs, wall_ms));
   }
   return largest;
+}
+
+bool linked_clock_lacks(const struct linked_clock *c, uint64_t cluster) {
+  for (const struct source_clock *s = c->sources; s < c->sources + c->count; s++)
+    if (s->cluster == cluster) return false;
+  return c->count < DW_MAX_LINKS;
 }
 
 void linked_clock_forget(struct linked_clock *c, uint64_t cluster) {

@@ -3,6 +3,8 @@
 #ifndef DW_ENGINE_MERGE_RULES_LINKED_CLOCK_H
 #define DW_ENGINE_MERGE_RULES_LINKED_CLOCK_H
 
+#include <stdbool.h>
+
 #include "dabbawal_links.h"
 
 /* A time also travels in circles. This limit ends that once the clock that it came from has been corrected. */
@@ -40,6 +42,9 @@ uint64_t linked_clock_earliest(const struct linked_clock *, uint64_t monotonic_m
 /* Returns the largest distance from `wall_ms` among the clocks that have been silent for less than `silent_ms`. */
 uint64_t linked_clock_largest_offset(const struct linked_clock *, uint64_t wall_ms, uint64_t silent_ms,
                                      uint64_t monotonic_ms);
+
+/* Returns true if the cluster's clock was never noted, although there is room for it. */
+bool linked_clock_lacks(const struct linked_clock *, uint64_t cluster);
 
 void linked_clock_forget(struct linked_clock *, uint64_t cluster); /* it no longer counts as a slow clock */
 

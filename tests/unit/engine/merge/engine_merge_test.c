@@ -7,11 +7,13 @@
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
 #include "engine/erasure/internal.h"
 #include "engine/expiry/sweep.h"
 #include "engine/expiry/ttl.h"
 #include "engine/merge/recovery/recovery.h"
 #include "engine/merge/stability.h"
+#include "engine/residency/linked_copies.h"
 #include "engine/txn/counter.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -1064,6 +1066,51 @@ START_TEST(a_fast_clock_deletes_nothing_early_however_long_the_puller_is_away) {
 }
 END_TEST
 
+START_TEST(a_puller_with_the_same_fast_clock_does_not_outvote_one_that_is_away) {
+  merge_note_puller_time(engines[A], merge_cluster_id(TEXT("d")), env_wall_ms(env_posix()));
+  note_puller_d(false);
+  AWAIT("the stored time", expiry_delay_hours(0) < 1);
+  clock_ahead_ms = 100 * HOUR_MS;
+  restart(A);
+  AWAIT("the deletion to go on without the puller", expiry_delay_hours(0) < 1);
+  merge_note_puller_time(engines[A], merge_cluster_id(TEXT("e")), env_wall_ms(env_posix()) + clock_ahead_ms);
+  ck_assert_double_eq_tol(expiry_delay_hours(0), 0, 0.1);
+  merge_note_puller_time(engines[A], merge_cluster_id(TEXT("d")), env_wall_ms(env_posix()) + clock_ahead_ms);
+  ck_assert_double_eq_tol(expiry_delay_hours(0), -100, 0.1);
+}
+END_TEST
+
+static int count_copy(void *count, dw_copy *copy) {
+  (void)copy;
+  ++*(int *)count;
+  return DW_OK;
+}
+
+static bool has_copy(void) {
+  int count = 0;
+  OK(linked_copies_visit(engines[A], count_copy, &count));
+  return count != 0;
+}
+
+/* An earlier release records a puller only as a copy. */
+START_TEST(a_copy_uses_no_right_before_it_has_listed_the_pullers_of_an_earlier_release) {
+  atomic_bool *stops_sweep = &engines[A]->sweep->writing;
+  OK(add(A, "xb", 10));
+  AWAIT("the first listing", atomic_load(&merge_of(engines[A])->knows_pullers));
+  AWAIT("the sweep to stop", !atomic_exchange(stops_sweep, true));
+  AWAIT("the record of the puller", (linked_copy_note(engines[A], "d", linked, ""), has_copy()));
+  OK(dw_declare_copy(engines[A]));
+  FAILS(set(A, "xo", "1"), DW_CONFLICT, "nothing was done");
+  FAILS(add(A, "xb", -1), DW_CONFLICT, "nothing was done");
+  atomic_store(stops_sweep, false);
+  sweep_wake(engines[A]);
+  AWAIT("the wait for the puller", set(A, "xo", "1") != DW_CONFLICT || strstr(dw_last_error(), "only pulls"));
+  FAILS(set(A, "xo", "1"), DW_CONFLICT, "d, which only pulls");
+  OK(dw_merge_stop_waiting(engines[A], "d"));
+  AWAIT("the rights", set(A, "xo", "1") == DW_OK && add(A, "xb", -1) == DW_OK);
+}
+END_TEST
+
 /* Such a cluster would count the sums twice if a restore lost the fold. */
 START_TEST(nothing_is_folded_until_a_cluster_that_only_pulls_is_forgotten) {
   enum { ORIGINS = 20 };
@@ -1445,6 +1492,8 @@ int main(void) {
   tcase_add_test(t, a_copy_does_not_fold_the_stock_from_before_its_start);
   tcase_add_test(t, nothing_is_folded_until_a_cluster_that_only_pulls_is_forgotten);
   tcase_add_test(t, a_fast_clock_deletes_nothing_early_however_long_the_puller_is_away);
+  tcase_add_test(t, a_puller_with_the_same_fast_clock_does_not_outvote_one_that_is_away);
+  tcase_add_test(t, a_copy_uses_no_right_before_it_has_listed_the_pullers_of_an_earlier_release);
   tcase_add_test(t, a_collection_keeps_its_ttl_record_when_the_origin_of_the_ttl_retires);
   tcase_add_test(t, a_stock_forgets_old_origins_and_its_record_goes_with_it);
   tcase_add_loop_test(t, one_cluster_inherits_the_shares_of_a_forgotten_one, 0, 2);
