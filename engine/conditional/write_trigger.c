@@ -114,6 +114,15 @@ static bool touches(const dw_engine *e, const struct triggering_write *w) {
   return ops->touches(e, w->own.body, w->own.body_bytes) || ops->touches(e, w->decided.body, w->decided.body_bytes);
 }
 
+int write_view_check_token(struct write_view *v, uint64_t made_ms) {
+  const struct write_trigger *t = engine_write_trigger(v->e);
+  struct slice own = {0};
+  const int rc = t->in_use ? write_view_batch(v, &own.data, &own.n) : DW_OK;
+  if (rc || !t->in_use) return rc;
+  const struct triggering_write w = describe(own, v->out, &v->e->conditional_writes->increments);
+  return (own.n || v->out->ops) && !touches(v->e, &w) ? DW_OK : t->ops->check_token(v, made_ms, &v->request->need);
+}
+
 /* While the trigger runs, the view shows the state before the write. */
 static int run(struct write_view *v, const struct triggering_write *w, struct buf *records) {
   const struct trigger_ops *ops = engine_write_trigger(v->e)->ops;

@@ -42,6 +42,7 @@ struct trigger_ops {
   int (*check_waiting)(struct write_view *, const void *key, size_t klen);
   int (*check_increment)(struct write_view *, const void *key, size_t klen, bool is_fraction);
   bool (*may_refund)(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
+  int (*check_token)(struct write_view *, uint64_t made_ms, const struct block_need *);
   /* Returns DW_CONFLICT if the sweep must leave this expired key for a later write. */
   int (*check_expiry)(struct write_view *, uint8_t ns, const void *key, size_t klen);
   /* Refuses the write, or adds the module's records to `out`, which the view reads and which starts empty. `out` may
@@ -79,6 +80,11 @@ bool write_view_may_refund(struct write_view *, const void *key, size_t klen, dw
 /* Returns the error with which the trigger refuses all writes to the key until its settings change. For a write that is
  * about to wait for the key. */
 int write_view_check_waiting(struct write_view *, const void *key, size_t klen);
+
+/* In the leader, for an idempotency token without a record, once `out` has the write's operations. Fails if the module
+ * may bring back an earlier attempt without its record: with DW_TIMEOUT while it does not know yet, and otherwise with
+ * DW_STALE or DW_UNSUPPORTED. It never fails for a write that changes only keys without the trigger. */
+int write_view_check_token(struct write_view *, uint64_t made_ms);
 
 int write_view_check_expiry(struct write_view *, uint8_t ns, const void *key, size_t klen); /* in the leader */
 

@@ -368,7 +368,7 @@ static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
   if (rc == DW_OK && memcmp(s.secret, none, sizeof none) != 0) memcpy(q->record.secret, s.secret, sizeof s.secret);
   if (rc == DW_OK) rc = erasure_set_name(&q->record, q->name.data, q->name.n, q->prefix);
-  if (rc == DW_OK) rc = linked_describe(v, q->name, &q->record);
+  if (rc == DW_OK) rc = linked_describe(v, out, q->name, &q->record);
   if (rc == DW_OK) rc = erasure_put(v, out, &q->record, false);
   return rc ? rc : delete_late_keys(q, v, out);
 }

@@ -136,8 +136,9 @@ int linked_delete_older_of_others(struct cleanup *);
 int linked_clean(struct cleanup *);
 /* Call it before queueing the delete of a key, so that its merge records fit into the commit. It may write. */
 int linked_make_room(struct cleanup *, struct slice key);
-/* Sets `linked` and requested_ms of a new erasure. That time is not before any write that this cluster has seen. */
-int linked_describe(struct write_view *, struct slice name, struct erasure *);
+/* Sets `linked` and requested_ms of a new erasure. That time is not before any write that this cluster has seen,
+ * and not after any that it makes later. */
+int linked_describe(struct write_view *, dw_batch *out, struct slice name, struct erasure *);
 /* A decide function for a struct erasure_set. It makes all later writes to linked keys newer than those requests. */
 int linked_decide_clock(void *erasures, struct write_view *, dw_batch *out);
 /* Gets the other clusters whose confirmations can arrive here. */

@@ -7,7 +7,7 @@
 #include "engine/merge/state.h"
 #include "engine/residency/linked_copies.h"
 
-int linked_describe(struct write_view *v, struct slice name, struct erasure *r) {
+int linked_describe(struct write_view *v, dw_batch *out, struct slice name, struct erasure *r) {
   struct merge *m;
   const int rc = merge_begin(v, &m);
   if (rc) return rc;
@@ -20,7 +20,7 @@ int linked_describe(struct write_view *v, struct slice name, struct erasure *r) 
   r->links_checked = r->linked;
   if (!r->linked) return DW_OK;
   r->requested_ms = hybrid_time_ms(hybrid_clock_next(&m->clock, merge_write_ms(v)));
-  return DW_OK;
+  return merge_advance_clock(m, v, out, r->requested_ms);
 }
 
 int linked_decide_clock(void *erasures, struct write_view *v, dw_batch *out) {

@@ -117,7 +117,7 @@ typedef struct {
   uint64_t written_ms, winner_ms; /* the hybrid times of the two writes */
   const char *cluster, *winner;   /* the clusters that wrote them */
   int winner_deleted;             /* the winning write was a delete */
-  int is_description; /* `value` only describes a collection or increments that were lost, so it cannot be restored */
+  int is_description; /* `value` only describes a lost collection, increments or TTL change; it cannot be restored */
 } dw_conflict;
 typedef int (*dw_conflict_fn)(void *arg, const dw_conflict *);
 /* Calls `fn` for up to `limit` conflicts whose ids are at least `from_id`, oldest first, like dw_merge_rules. */

@@ -111,7 +111,7 @@ int merge_log_conflict(struct merge *m, struct write_view *v, dw_batch *out, con
 
 struct merge_entry merge_entry_here(struct merge *m, struct write_view *v, enum merge_version_kind kind) {
   return (struct merge_entry){
-      .origin = m->origin, .kind = kind, .time = hybrid_clock_next(&m->clock, merge_write_ms(v))};
+      .origin = m->origin, .kind = kind, .time = hybrid_clock_stamp(&m->clock, merge_write_ms(v))};
 }
 
 /* Steps have no time, and may come from several clusters. So the conflict has this cluster and the present time. */
@@ -124,6 +124,14 @@ int merge_log_lost_steps(struct merge *m, struct write_view *v, dw_batch *out, s
   else
     snprintf(text.text, sizeof text.text, "increments of %" PRId64 " in total", (int64_t)amount);
   return log_text(m, v, out, here, &here, text, IS_DESCRIPTION);
+}
+
+/* The record does not show which write has won. */
+int merge_log_lost_ttl(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_entry *loser) {
+  struct merge_text text;
+  snprintf(text.text, sizeof text.text, "a TTL change in %.*s", DW_CLUSTER_NAME_BYTES - 1,
+           merge_cluster_name(&m->state, loser->origin.cluster).text);
+  return log_text(m, v, out, *loser, loser, text, IS_DESCRIPTION);
 }
 
 static int ignore_value(void *arg, const struct value_head *head, const char *val, size_t n) {
@@ -257,8 +265,9 @@ static int decide_restore(void *arg, struct write_view *v, dw_batch *out) {
 static int restore(void *arg, const dw_conflict *c) {
   struct restore *r = arg;
   if (c->is_description)
-    return dw_fail(DW_INVALID, "this conflict only describes what was lost. Add increments again by hand, and take a "
-                               "collection from a backup of its cluster");
+    return dw_fail(DW_INVALID,
+                   "this conflict only describes what was lost. Repeat increments and TTL changes by hand, and take a "
+                   "collection from a backup of its cluster");
   r->conflict = c;
   return conditional_write(r->engine, r->options, NULL, &(struct conditional_write){decide_restore, r}, r->lsn);
 }

@@ -425,6 +425,7 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   /* Such a record is from before a change of the rule, so both clusters have deleted its value. */
   if (!merge_rule_fits(rule, &k)) merge_cancel_all(&m->joined);
   if (rc == DW_OK) rc = ttl_undo_early_expiry(m, v, check ? NULL : out, &k, &cancelled);
+  if (rc == DW_OK && changed && !check) rc = ttl_log_lost_change(m, v, out, &k);
   if (rc == DW_OK && source) {
     if (!check) ttl_witness_begin(&ours, &m->joined, rule, write_view_now_ms(v));
     cancelled |= cancel_dropped(m, &k, source);

@@ -18,7 +18,7 @@ struct merge_rule merge_rule_of(const struct merge_state *s, struct slice key) {
 }
 
 struct merge_writer merge_writer_of(struct merge *m, struct write_view *v) {
-  const uint64_t time = hybrid_clock_next(&m->clock, merge_write_ms(v));
+  const uint64_t time = hybrid_clock_stamp(&m->clock, merge_write_ms(v));
   m->wrote = true;
   return (struct merge_writer){m->origin, m->pending_lsn ? m->pending_lsn : write_view_lsn(v), time,
                                write_view_now_ms(v), m->state.dropped_time};
@@ -166,6 +166,9 @@ int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const
   if (rc == DW_OK && rule.kind == MERGE_BOUNDED && update->kind == MERGE_ADD && update->delta < 0)
     rc = shares_prepare_sale(m, v, k->key, 0 - (uint64_t)update->delta);
   if (rc == DW_OK) rc = merge_update(&m->record, &rule, &writer, &u);
+  /* Nor does the time help if that tombstone came from a clock that was ahead. */
+  if (rc == DW_OK && m->clock.written < m->clock.last && (u.kind == MERGE_PUT || u.kind == MERGE_DELETE))
+    rc = cover_dropped(m, k->key);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 

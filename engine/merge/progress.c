@@ -87,6 +87,7 @@ static int learn_seen(struct merge *m, struct write_view *v, const struct merge_
   bool advanced = false;
   if (seen.holder == s->cluster) return DW_OK;
   int rc = learn_dropped(s, sent, &seen, changed);
+  if (rc == DW_OK) rc = recovery_note_loss(m, v, &seen, changed);
   if (rc == DW_OK) rc = merge_rows_raise(&s->progress, &seen, &advanced);
   *changed |= advanced;
   if (advanced && !seen.number) merge_upkeep_settings_changed(m, write_view_lsn(v)); /* for ttl_is_left_to_source */

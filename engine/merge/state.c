@@ -197,7 +197,7 @@ struct merge_origin merge_origin_of(dw_engine *e, uint64_t cluster, uint64_t epo
 static int load_clock(struct merge *m, const struct keyspace *k) {
   struct buf time = {0};
   const int rc = m->state.settings.count ? get(k, NS_PEER_MARKS, &CLOCK_KEY, &time) : DW_OK;
-  if (time.len >= sizeof m->clock.last) hybrid_clock_observe(&m->clock, get_u64(time.data));
+  if (time.len >= sizeof m->clock.last) hybrid_clock_raise_floor(&m->clock, get_u64(time.data));
   buf_free(&time);
   return rc;
 }
@@ -212,7 +212,10 @@ int merge_prepare(struct write_view *v) {
   int rc = merge_state_read(m->engine, &k, &m->state);
   if (rc) return rc;
   const struct merge_origin origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
-  if (merge_origin_compare(origin, m->origin) && (rc = load_clock(m, &k))) return rc;
+  if (merge_origin_compare(origin, m->origin)) {
+    if ((rc = load_clock(m, &k))) return rc;
+    m->epoch_began_ms = engine_epochs_since(m->engine, 0).last_ms;
+  }
   m->origin = origin;
   m->marked_lsn = 0;
   m->trigger->loaded = true;
@@ -294,7 +297,8 @@ int merge_save_absence(struct merge *m, dw_batch *out, const struct merge_rows *
 
 int merge_advance_clock(struct merge *m, struct write_view *v, dw_batch *out, uint64_t to_ms) {
   uint8_t time[sizeof m->clock.last];
-  put_u64(time, hybrid_clock_next(&m->clock, to_ms));
+  hybrid_clock_raise_floor(&m->clock, hybrid_time_of(to_ms));
+  put_u64(time, m->clock.floor);
   return to_ms <= write_view_now_ms(v) ? DW_OK : batch_put_in(out, NS_PEER_MARKS, &CLOCK_KEY, 1, time, sizeof time);
 }
 

@@ -42,6 +42,7 @@ enum merge_row_kind {
   /* `holder` has sent the write of `origin` at the LSN `number`, but not its progress. Unless that was its current
    * origin, `rule.cluster` is its incarnation, which may have the write without any progress for it. */
   ROW_RECEIVED = 'R',
+  ROW_LOSS = 'o', /* at the LSN `number`, this cluster last heard of more writes that it had lost (recovery/) */
   ROW_CONFIRMED_TIME = 'v',  /* `number` is a time that has passed on a puller's clock too (shared_time.c) */
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
   ROW_UNLINKED = 'L', /* a setting: `origin` has unlinked `prefix`; `number` is 1 once it has no records (unlink.c) */
@@ -201,6 +202,7 @@ struct merge {
   struct merge_state state;
   struct merge_origin origin;
   struct hybrid_clock clock;
+  uint64_t epoch_began_ms; /* in the leader: when `origin` began, since the Unix epoch */
   dw_lsn marked_lsn;       /* of its last write since `state` was read, or 0 */
   uint64_t sale_waited_ns; /* when a sale last began or went on to wait for stock */
   bool warned_of_reservations;
@@ -436,6 +438,7 @@ int merge_refuse_forgotten(const char *name, const char *forgotten); /* returns 
 int merge_log_conflict(struct merge *, struct write_view *, dw_batch *out, const struct merge_entry *loser,
                        const struct merge_entry *winner);
 int merge_log_lost_steps(struct merge *, struct write_view *, dw_batch *out, struct merge_rule, uint64_t amount);
+int merge_log_lost_ttl(struct merge *, struct write_view *, dw_batch *out, const struct merge_entry *loser);
 /* Returns a version with this cluster and the present time, for a side of a conflict that has neither. */
 struct merge_entry merge_entry_here(struct merge *, struct write_view *, enum merge_version_kind);
 int merge_delete_conflict(struct write_view *, dw_batch *out, uint64_t id); /* for erasure; leaves a gap in the ids */
@@ -455,6 +458,9 @@ int ttl_check_new_start(struct merge *, struct write_view *, struct slice key, u
  * It then sets *changed, and the caller must make the record a write of its own. If an increment has since begun at 0,
  * the earlier value goes to the conflict log in `log`, unless that is NULL. */
 int ttl_undo_early_expiry(struct merge *, struct write_view *, dw_batch *log, const struct merge_key *, bool *changed);
+
+/* Logs a TTL change of the loaded or the incoming record that loses in `joined`. */
+int ttl_log_lost_change(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 
 /* For the sweep's job, with any key. Returns true for an expired collection whose TTL came from a source that does not
  * pull from this cluster. Only that source's delete removes it. */

@@ -31,6 +31,7 @@ struct merge_tasks {
   uint64_t later_ns;      /* when `later` joins the queue, unless it is empty */
   atomic_bool rescan;     /* some work may be missing from the queue */
   atomic_bool recovering; /* the progress has changed during a recovery (recovery.h) */
+  atomic_bool marks;      /* see merge_tasks_request_mark */
 
   /* Only the log leader uses these. */
   uint64_t state_hash;
@@ -85,6 +86,13 @@ struct resolver *merge_tasks_resolver(dw_engine *e) {
 
 void merge_tasks_rescan(dw_engine *e) {
   atomic_store(&merge_of(e)->tasks->rescan, true);
+  sweep_wake(e);
+}
+
+void merge_tasks_request_mark(dw_engine *e) {
+  struct merge *m = merge_of(e);
+  if (!merge_origin_compare(m->state.marked, m->origin)) return;
+  atomic_store(&m->tasks->marks, true);
   sweep_wake(e);
 }
 
@@ -203,6 +211,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   int rc = merge_begin(v, &m);
   if (rc == DW_OK) rc = recovery_step(m, v, out, &waiting);
   if (rc) return rc;
+  if (atomic_exchange(&t->marks, false)) (void)merge_writer_of(m, v);
   if (t->was_waiting && !waiting) atomic_store(&t->rescan, true);
   t->was_waiting = waiting;
   for (size_t i = 0; rc == DW_OK && i < t->ready_n; i++) rc = resolver_write(m, v, out, &t->ready[i]);
@@ -318,7 +327,7 @@ static int prepare_write(dw_engine *e) {
   int rc = merge_state_read_applied(e, &s);
   if (rc == DW_OK && !next_range(&s, (struct slice){0}, first)) {
     t->scanning = false;
-    rc = t->batch.len || t->ready_n || s.recovery.is_needed ? DW_OK : DW_NOT_FOUND;
+    rc = t->batch.len || t->ready_n || s.recovery.is_needed || atomic_load(&t->marks) ? DW_OK : DW_NOT_FOUND;
   }
   if (rc == DW_OK && t->run_n < t->ready_n) run_resolvers(e, &s);
   if (rc == DW_OK && t->scanning && t->batch.len < RECORDS_PER_SCAN * ITEM_HEAD_BYTES) rc = scan(e, &s);
@@ -345,7 +354,8 @@ static bool collect_work(dw_engine *e, uint64_t epoch, uint64_t now_ns, uint64_t
     t->queue = (struct buf){0};
   }
   pthread_mutex_unlock(&t->mu);
-  return atomic_exchange(&t->recovering, false) || t->scanning || t->batch.len || t->ready_n;
+  return atomic_exchange(&t->recovering, false) || (atomic_load(&t->marks) && !t->retry_ns) || t->scanning ||
+         t->batch.len || t->ready_n;
 }
 
 /* A scan reads the store, so it begins only when the change that asked for it has been applied. Returns true while it

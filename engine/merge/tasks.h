@@ -60,4 +60,7 @@ int resolver_write(struct merge *, struct write_view *, dw_batch *out, const str
 
 struct resolver *merge_tasks_resolver(dw_engine *);
 
+/* In the leader. Asks for a write that the other clusters can confirm, unless this epoch has had one. */
+void merge_tasks_request_mark(dw_engine *);
+
 #endif

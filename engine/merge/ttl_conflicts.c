@@ -58,6 +58,34 @@ int ttl_undo_early_expiry(struct merge *m, struct write_view *v, dw_batch *log, 
 
 /* ---- late TTL changes ------------------------------------------------------------------------------ */
 
+struct confirmation {
+  const struct merge_rows *progress;
+  uint64_t cluster;
+  struct slice key;
+};
+
+static dw_lsn confirmed(void *arg, struct merge_origin origin) {
+  const struct confirmation *c = arg;
+  return origin.cluster == c->cluster ? UINT64_MAX : merge_rows_seen(c->progress, c->cluster, c->key, origin);
+}
+
+int ttl_log_lost_change(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+  if (k->has_field || !m->joined.extended || !m->stored.len) return DW_OK;
+  struct confirmation of_all = {&m->state.progress, EVERY_CLUSTER, k->key};
+  const struct ttl_contest c = {.joined = &m->joined,
+                                .rule = merge_rule_of(&m->state, k->key),
+                                .now_ms = write_view_now_ms(v),
+                                .dropped_time = m->state.dropped_time,
+                                .retired = confirmed,
+                                .arg = &of_all};
+  struct merge_entry loser;
+  /* The sender may have removed the sum of another cluster's origin, which this one does not know to be retired. */
+  const bool found =
+      merge_find_lost_ttl(&c, &m->incoming, &m->record, &loser) ||
+      (merge_find_lost_ttl(&c, &m->record, &m->incoming, &loser) && loser.origin.cluster == m->state.cluster);
+  return found ? merge_log_lost_ttl(m, v, out, &loser) : DW_OK;
+}
+
 /* A cluster of 0 stands for any. Until a new link has caught up, any other cluster may be such a source. */
 static bool is_one_way_source(const struct merge_state *s, uint64_t cluster, struct slice key) {
   if (cluster != s->cluster && recovery_has_new_link(s, key)) return true;
@@ -112,17 +140,6 @@ void ttl_witness_end(struct ttl_witness *w, const struct merge_record *r, struct
   if (!w->shown.exists) return;
   merge_visible(r, &rule, &after);
   w->shown.exists = !merge_visible_equal(&w->shown, &after);
-}
-
-struct confirmation {
-  const struct merge_rows *progress;
-  uint64_t cluster;
-  struct slice key;
-};
-
-static dw_lsn confirmed(void *arg, struct merge_origin origin) {
-  const struct confirmation *c = arg;
-  return origin.cluster == c->cluster ? UINT64_MAX : merge_rows_seen(c->progress, c->cluster, c->key, origin);
 }
 
 /* The stored progress is from before the snapshot. The snapshot's own may already include the TTL change. */

@@ -159,6 +159,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (p->reads) rc = read_set_validate(p->reads, v);
   r->result.reads_changed = rc == DW_CONFLICT;
   if (rc == DW_OK) rc = check_and_add(r, v, out);
+  if (rc == DW_CONFLICT && p->has_token) return token_check_conflict(v, &p->token);
   return rc || !p->has_token ? rc : token_record_write(v, &p->token, &r->result, NULL, out);
 }
 

@@ -294,6 +294,8 @@ static int reserve(struct write_view *v, dw_batch *out, struct asked *a, struct 
   if (head.deadline_ms) return dw_fail(DW_INVALID, "nothing was done: cannot reserve from a counter that has a TTL");
   rc = counter_reserve(v, out, a->key, a->klen, a->amount, &r->left, &notes);
   if (rc == DW_OK || rc == DW_CONFLICT) show_left(a, r->left);
+  if (rc == DW_CONFLICT) return token_check_conflict(v, a->id);
+  if (rc == DW_OK) rc = write_view_check_token(v, token_ms(a->id->bytes));
   if (rc == DW_OK) rc = buf_append(&r->key, a->key, a->klen);
   if (rc) return rc;
   r->state = RESERVATION_HELD;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/write_trigger.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/live_options.h"
 #include "engine/txn/reservations.h"
@@ -192,9 +193,15 @@ int token_check(struct write_view *v, const dw_token *t, struct plan_result *res
   return DW_OK;
 }
 
+int token_check_conflict(struct write_view *v, const dw_token *t) {
+  const int rc = write_view_check_token(v, token_ms(t->bytes));
+  return rc ? rc : DW_CONFLICT;
+}
+
 int token_record_write(struct write_view *v, const dw_token *t, const struct plan_result *result,
                        const struct buf *extra, dw_batch *out) {
-  return note(v, t, TOKEN_DONE, result, extra, out);
+  const int rc = write_view_check_token(v, token_ms(t->bytes));
+  return rc ? rc : note(v, t, TOKEN_DONE, result, extra, out);
 }
 
 /* The extra byte tells the record from that of a batch whose counters happen to have these values. */
@@ -252,6 +259,7 @@ static int decide_outcome(void *arg, struct write_view *v, dw_batch *out) {
   int rc = look_for_write(v, q->token, &r);
   if (rc == DW_NOT_FOUND) {
     rc = can_be_new(v, q->token);
+    if (rc == DW_OK) rc = write_view_check_token(v, token_ms(q->token->bytes));
     return rc ? rc : revoke_token(v, q->token, out);
   }
   if (rc) return rc;

@@ -107,8 +107,10 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   publishes_refused(c, c->head);
   /* This is the result of a DW.WAIT. A repeat would end with TIMEOUT, which says that nothing was done. */
   const bool wait_ended = q->effect == WAITS_FOR_FOLLOWERS && starts_with(reply, n, "!INDOUBT ");
-  /* The router can replace its own token, but not the client's token or transaction id. */
-  if (answers_request && (wait_ended || (!q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME))) {
+  /* The router can replace its own token if that is unused, but not the client's token or transaction id. */
+  const bool keeps_token = !q->wrap || q->attempts.maybe_done;
+  if (answers_request &&
+      (wait_ended || (keeps_token && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME))) {
     reply[0] = '-';
     take_result(c, reply, n);
   }

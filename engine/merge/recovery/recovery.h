@@ -31,6 +31,9 @@ bool recovery_has_new_link(const struct merge_state *, struct slice prefix);
 /* Returns true if other clusters may have writes to keys of the prefix that this one had and has lost. */
 bool recovery_awaits_others(dw_engine *, const struct merge_state *, struct slice prefix);
 
+/* Returns a cluster that pulls keys of the prefix and has confirmed no epoch that ends after the LSN, or 0. */
+uint64_t recovery_find_unconfirmed(dw_engine *, const struct merge_state *, dw_lsn, struct slice prefix);
+
 bool recovery_has_given_up(const struct merge_state *, uint64_t cluster); /* see dw_merge_stop_waiting */
 
 /* pullers.c. The first returns true if a cluster that only pulls may have writes that its source has lost. The second
@@ -58,6 +61,9 @@ int recovery_check(const struct merge *, struct slice key, const char *action);
 int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 /* The trigger's `may_refund`. A snapshot does not show which counters the lost writes of a retired origin changed. */
 bool recovery_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
+/* retries.c. The first is the trigger's `check_token`. Call the second before adding another cluster's ROW_SEEN. */
+int recovery_check_token(struct write_view *, uint64_t made_ms, const struct block_need *);
+int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes
  * that in the progress, until it has caught up. The second takes any cluster's progress. It can also return true for
  * another key, because only 11 bits of a hash remain of the erased name. */

@@ -74,19 +74,18 @@ static bool is_puller(const struct merge_state *s, uint64_t cluster, struct slic
   return false;
 }
 
-/* Unlinking deletes this cluster's records of its sales and moves, and only one other cluster may have the last ones.
- * Returns a cluster that pulls keys of the prefix and has not confirmed the relinking, or 0. */
-static uint64_t find_unconfirmed(dw_engine *e, const struct merge_state *s, const struct merge_row *relinked,
-                                 struct slice prefix) {
+uint64_t recovery_find_unconfirmed(dw_engine *e, const struct merge_state *s, dw_lsn lsn, struct slice prefix) {
   EACH_ROW(r, &s->progress, ROW_SEEN) {
     if (!merge_is_of_other_cluster(s, r) || r->number || !prefixes_overlap(prefix, row_prefix(r))) continue;
     const struct slice keys = narrower_prefix(r, prefix);
-    const enum own_writes has = own_writes_in(e, s, r->holder, &keys, relinked->number);
+    const enum own_writes has = own_writes_in(e, s, r->holder, &keys, lsn);
     if (has == HAS_EARLIER_ONES || (has == HAS_NONE && is_puller(s, r->holder, keys))) return r->holder;
   }
   return 0;
 }
 
+/* Unlinking deletes this cluster's records of its sales and moves, and only one other cluster may have the last ones.
+ */
 static const struct merge_row *relinking_of(const struct merge_state *s, const struct slice *key) {
   const struct merge_row *relinked = key ? merge_rows_match(&s->progress, ROW_RELINKED, *key) : NULL;
   return relinked && is_stock(s, key) ? relinked : NULL;
@@ -110,7 +109,8 @@ bool recovery_has_new_link(const struct merge_state *s, struct slice prefix) {
 bool recovery_end_wait_after_relinking(dw_engine *e, struct merge_state *s, const struct merge_rows *sent) {
   if (recovery_has_new_link(s, (struct slice){0})) return false;
   EACH_ROW(r, &s->progress, ROW_RELINKED) {
-    if (!merge_rows_match(sent, ROW_SEEN, row_prefix(r)) || find_unconfirmed(e, s, r, row_prefix(r))) continue;
+    if (!merge_rows_match(sent, ROW_SEEN, row_prefix(r)) || recovery_find_unconfirmed(e, s, r->number, row_prefix(r)))
+      continue;
     merge_rows_remove_one(&s->progress, r);
     return true;
   }
@@ -170,7 +170,7 @@ static const struct merge_row *find_wait(const struct merge *m, struct slice key
       if (causes_wait(m->engine, s, r, &key)) return r;
     }
   }
-  return relinked && find_unconfirmed(m->engine, s, relinked, key) ? relinked : NULL;
+  return relinked && recovery_find_unconfirmed(m->engine, s, relinked->number, key) ? relinked : NULL;
 }
 
 static bool awaits_list_of_pullers(const struct merge *m, struct slice key) {
@@ -204,17 +204,17 @@ int recovery_check(const struct merge *m, struct slice key, const char *action) 
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this cluster has linked the key again, so it cannot %s until it has caught up "
                    "with the cluster %s; see `dabbawal link list`",
-                   action, merge_cluster_name(s, find_unconfirmed(m->engine, s, r, key)).text);
+                   action, merge_cluster_name(s, recovery_find_unconfirmed(m->engine, s, r->number, key)).text);
   const struct merge_text name = merge_cluster_name(s, r->holder);
   if (r->kind == ROW_PULLED)
     return dw_fail(DW_CONFLICT,
-                   "nothing was done: this cluster cannot %s, because %s, which only pulls, may have writes that this "
-                   "one has lost. Let it connect, pull from it, or run `dabbawal merge stop-waiting`",
+                   "nothing was done: this cluster cannot %s: it may lack writes that are in %s, which only pulls. Let "
+                   "that connect, pull from it, or run `dabbawal merge stop-waiting`",
                    action, name.text);
   if (s->recovery.is_replaced)
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this restored or replaced cluster cannot %s until it has caught up with the "
-                   "cluster %s, which knows another cluster by this name; see `dabbawal link list` there",
+                   "cluster %s, which knew an earlier one; see `dabbawal link list`",
                    action, name.text);
   return dw_fail(
       DW_CONFLICT,

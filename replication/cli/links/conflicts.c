@@ -64,7 +64,8 @@ static void print_details(const struct record *r) {
   }
   putchar('\n');
   if (record_number(r, "is_description"))
-    puts("The log only describes this loss, so it cannot be restored. Add increments again by hand, and take a "
+    puts("The log only describes this loss, so it cannot be restored. Repeat increments and TTL changes by hand, and "
+         "take a "
          "collection from a backup of its cluster.");
 }
 
@@ -115,8 +116,8 @@ cli_table cli_conflicts = {
          OPTION("--limit", "N", flag.limit, "list at most this many conflicts"),
          AS_JSON), .family = &family},
   {"conflicts", "show", "NODE ID", 2, 2, show, CLI_ACTS | CLI_DIALS, "show one conflict with its whole value",
-   "Shows a losing value, and where and when it and the winner were written. For a lost collection or lost "
-   "increments, the log has only a description, which cannot be restored.", FLAGS(AS_JSON)},
+   "Shows a losing value, and where and when it and the winner were written. For a lost collection, lost "
+   "increments or a lost TTL change, the log has only a description, which cannot be restored.", FLAGS(AS_JSON)},
   {"conflicts", "restore", "NODE ID", 2, 2, restore, CLI_ACTS | CLI_DIALS, "write a losing value again",
    "Replaces the key's current value with the losing value. This is an ordinary write, which reaches the other "
    "clusters. The conflict stays in the log." TO_PRIMARY, NO_FLAGS},

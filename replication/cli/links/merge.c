@@ -90,7 +90,7 @@ static void print_rule(const struct record *r) {
 static void print_status(const struct record *r) {
   record_print_text(r, "cluster: ", "name");
   if (record_bytes(r, "incarnation").size) record_print_text(r, "\nincarnation: ", "incarnation");
-  if (record_number(r, "replaced")) fputs(" (the other clusters know another one by this name)", stdout);
+  if (record_number(r, "replaced")) fputs(" (the other clusters are not known to have accepted it)", stdout);
   printf("\nother clusters: %llu\nrules: %llu\nlinked prefixes: %llu", (ull)record_number(r, "clusters"),
          (ull)record_number(r, "rules"), (ull)record_number(r, "linked_prefixes"));
   if (record_number(r, "pending_prefixes"))

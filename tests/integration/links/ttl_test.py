@@ -1,7 +1,10 @@
 """Tests TTLs that linked clusters change and reach concurrently.   usage: ttl_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import itertools
+import shutil
 import sys
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from linked import apart, await_replies, conflicts, exchange, link, link_both_ways, set_up
@@ -36,7 +39,49 @@ def a_touch_changes_only_the_version_that_it_saw(a, b):
         b.pipeline("EXPIRE out 900", "GETEX changed EX 900", "PERSIST kept", "SET same old EX 900", "EXPIRE count 900")
     await_replies((a, b), ["MGET out changed kept same count", "EXPIRETIME changed", "TTL kept", "TTL count"],
                   [[None, "new", "old", "old", "7"], LATER, -1, -1])
-    assert not conflicts(a)
+    assert sorted((c["key"], c["value"]) for c in conflicts(a)) == [("out", "a TTL change in n2")]
+
+
+def a_ttl_change_that_loses_to_a_shorter_one_is_logged(a, b):
+    keys = ["cart", "count", "session", "tags"]
+    link(a, b)
+    a.pipeline("HSET cart tea 1", "INCR count", "SET session 1", "SADD tags x", "SET similar 1", "SET later 1", "SET in-turn 1", "SET short 1",
+               *[("EXPIRE", key, 5000) for key in keys])
+    with apart(a, b):
+        a.pipeline("PERSIST cart", "EXPIRE count 9000", "PERSIST session", "EXPIRE tags 9000", "EXPIRE similar 1030", "EXPIRE later 900")
+        a.pipeline("HSET cart:new tea 1", "INCR count:new", "EXPIRE short 30")
+        b.call("DEL", "short")
+        follow_clock_of(b, a)
+        b.pipeline("HSET cart:new rice 1", "INCR count:new", *[("EXPIRE", key, 1000) for key in (*keys, "similar", "later", "cart:new", "count:new")])
+    for node, seconds in ((a, 9000), (b, 1000)):
+        node.call("EXPIRE", "in-turn", seconds)
+        exchange(a, b)
+    logged = conflicts(a) + conflicts(b)
+    assert sorted({c["key"] for c in logged}) == keys and len(logged) <= 2 * len(keys), logged
+    assert {(c["value"], c["is_description"]) for c in logged} == {("a TTL change in n1", 1)}
+
+
+def the_last_write_wins_again_once_a_fast_clock_is_gone(a, b, fast):
+    link(a, b)
+    fast.env = faked_clock(FAKETIME="+1d")
+    set_up(fast)
+    pull(a, fast)
+    deliver(fast, a, b)
+    exchange(a, b)
+    shutil.rmtree(fast.kill().dir)
+    fast.env = {}
+    set_up(fast)
+    deliver(fast, a)
+
+    def last_write_wins(key):
+        with apart(a, b):
+            a.pipeline(*[("SET", key, "first")] * 100)  # they advance the counter of a clock that stands still
+            follow_clock_of(b, a)
+            b.set(key, "last")
+        return a.call("GET", key) == "last" and conflicts(a)[-1]["winner_ms"] < (time.time() + 3600) * 1000
+
+    keys = itertools.count()
+    await_("the shared time to return", lambda: last_write_wins(f"session:{next(keys)}"))
 
 
 def a_longer_ttl_undoes_a_concurrent_expiry(a, b):
@@ -236,7 +281,8 @@ def a_frozen_clock_gives_no_linked_key_a_ttl(a, b, restored):
     await_replies([b], ["MGET session plain"], [["1", "1"]])
 
 
-play(a_field_or_score_that_loses_some_steps_logs_only_those,
+play(a_ttl_change_that_loses_to_a_shorter_one_is_logged, the_last_write_wins_again_once_a_fast_clock_is_gone,
+     a_field_or_score_that_loses_some_steps_logs_only_those,
      both_report_a_cluster_that_keeps_the_time_of_a_corrected_clock,
      a_fast_clock_cannot_start_a_key_again, a_stream_undoes_an_early_expiry, a_snapshot_undoes_an_early_expiry,
      a_clock_that_is_fast_when_the_first_link_is_added_deletes_nothing, a_frozen_clock_does_not_undo_an_expiry,

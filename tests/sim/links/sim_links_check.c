@@ -165,6 +165,10 @@ static void check_item(struct cluster *c, unsigned i, write_set has, struct show
 
 /* ---- conflicts ------------------------------------------------------------------------------------- */
 
+static bool is_ttl_change(const dw_conflict *c) {
+  return c->is_description && c->value.size > 5 && !memcmp(c->value.data, "a TTL", 5);
+}
+
 static int check_conflict(void *cluster, const dw_conflict *conflict) {
   struct cluster *c = cluster;
   struct linked_world *w = c->w;
@@ -176,8 +180,14 @@ static int check_conflict(void *cluster, const dw_conflict *conflict) {
   EACH_LINK(l, w) may_be_unconfirmed |= l->to == c && l->report.snapshots > 1;
   may_be_unconfirmed &= conflict->winner_deleted != 0;
   c->next_conflict = conflict->id + 1;
+  for (unsigned k = 0; i < 0 && is_ttl_change(conflict) && k < ITEMS; k++) /* the model has only its elements */
+    if (w->items[k].expires && !memcmp(conflict->key.data, w->items[k].key, KEY_BYTES)) return DW_OK;
   if (i < 0) links_violation(w, c, "an overwrite is not a conflict", "a key that was written once has a conflict");
   if (w->items[i].expires) return DW_OK;
+  EACH_WRITE(x, w, i, is_ttl_change(conflict) ? ~(write_set)0 : 0) {
+    EACH_WRITE(rival, w, i, x->kind == SET_TTL ? ~x->past : 0)
+    concurrent |= rival != x && !(rival->past & WRITE_BIT(w, i, x));
+  }
   /* The log only describes a list. Of the other values, only a key that was linked again repeats one. */
   EACH_WRITE(x, w, i, c->was_unlinked ? ~(write_set)0 : 0) /* its log keeps the conflicts from before that */
   concurrent |= x->logged && (x->number == number || w->items[i].is_list);

@@ -107,8 +107,8 @@ void findings_of_links(struct findings *all, const cJSON *status, const char *se
                    "This cluster may have lost writes, so it can refuse sales of stock and writes to its home keys");
   if (field_number(field_object(status, "multi_primary"), "replaced") > 0)
     sentences_add(f->advice,
-                  "The linked clusters know another cluster by its name. Stop this one if it is a copy or was "
-                  "replaced, and otherwise run `dabbawal link replace`");
+                  "The linked clusters have not accepted it in place of the earlier one yet. Stop it if it is a copy "
+                  "or was replaced, and run `dabbawal link replace` if it has new addresses");
   sentences_add(f->advice, "Let it exchange changes with every linked cluster, or forget one that is gone for good");
   sentences_add(f->advice, "If a cluster that only pulls has the lost writes, add a link from it, or give them up with "
                            "`dabbawal merge stop-waiting`");

@@ -1,0 +1,139 @@
+"""Tests retries of writes that a linked cluster has lost.   usage: retries_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
+
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from linked import await_recovery, await_replies, back_up, deliver, exchange, link, set_up
+from nodes import Router, dabbawal
+from processes import await_, eventually
+from scenes import play, says
+
+PENDING, UNKNOWN = "a linked cluster may have an earlier one", "the outcome of any earlier attempt is unknown"
+
+
+def once(node, token, *command):
+    return node.ask("DW.ONCE", token, *command)
+
+
+def settled(node, *command):
+    """Returns the reply once the node has heard from the other clusters."""
+    return eventually("an answer", lambda: node.ask(*command), lambda reply: PENDING not in str(reply))
+
+
+def start_pair(a, follower, b, mode):
+    a.start("--mode", mode, "--peers", follower.peer)
+    follower.start("--mode", mode, "--primary", a.peer, "--peers", a.peer)
+    a.await_followers(1)
+    a.pipeline(f"DW.MERGE NAME {a.name}", "DW.MERGE SET count counter")
+    set_up(b, rules={"count": "counter"})
+    dabbawal("link", "add", a.resp, b.name, b.resp, "--prefix", "count", "--prefix", "tick")
+    dabbawal("link", "add", b.resp, a.name, f"{a.address},{follower.address}", "--prefix", "count", "--prefix", "tick")
+    for _ in range(2):  # the progress follows the writes
+        exchange(a, b)
+    follower.await_lsn("applied_lsn", a.set("count", 100))
+
+
+def a_write_that_a_failover_has_lost_is_not_repeated(a, follower, b):
+    start_pair(a, follower, b, "async")
+    token, reservation, unlinked = (a.call("DW.TOKEN") for _ in range(3))
+    follower.kill()
+    a.pipeline(("DW.ONCE", token, "DECRBY", "count", 30), ("DW.RESERVE", reservation, "count", 5, 3600000))
+    deliver(a, b)
+    a.kill(), b.stop()
+    dabbawal("promote", follower.start().resp, "--force")
+    retries = ("DW.ONCE", token, "DECRBY", "count", 30), ("DW.RESERVE", reservation, "count", 5, 3600000), ("DW.OUTCOME", token)
+    for retry in retries:
+        says(follower.ask(*retry), PENDING)
+    assert once(follower, unlinked, "INCR", "other") == 1
+    await_("a new token to work", lambda: once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101)
+    b.start()
+    for retry in retries:
+        says(settled(follower, *retry), "STALE", UNKNOWN)
+    await_replies((follower, b), ["GET count"], ["66"])
+
+
+def the_router_reports_such_a_retry_at_once(a, follower, b, processes):
+    start_pair(a, follower, b, "async")
+    router = Router(processes, a, follower).start("--timeout", "50s")
+    with router.connect() as client:
+        follower.kill()
+        assert client.call("DECRBY", "count", 30) == 70
+        deliver(a, b)
+        a.freeze()
+        client.send(("DECRBY", "count", 5))
+        await_("the request to be sent", lambda: router.status()["writes"] == 2)
+        a.kill()
+        dabbawal("promote", follower.start().resp, "--force")
+        says(client.raw().decode(), "INDOUBT", UNKNOWN)
+        assert client.call("DECR", "count") == 69
+
+
+def retry_after_switchover(a, follower, b, mode):
+    start_pair(a, follower, b, mode)
+    token = a.call("DW.TOKEN")
+    b.stop()
+    dabbawal("switchover", a.resp, follower.resp)
+    return "DW.ONCE", token, "INCR", "count"
+
+
+def a_retry_runs_once_the_others_show_that_nothing_is_lost(a, follower, b):
+    retry = retry_after_switchover(a, follower, b, "async")
+    says(follower.ask(*retry), PENDING)
+    b.start()
+    assert settled(follower, *retry) == 101
+
+
+def a_sync_retry_waits_for_no_other_cluster(a, follower, b):
+    retry = retry_after_switchover(a, follower, b, "sync")
+    follower.await_followers(1)
+    assert follower.call(*retry) == 101
+
+
+def a_write_that_a_restore_has_lost_is_not_repeated(a, b):
+    link(a, b)
+    a.set("own", 100)
+    restore = back_up(a)
+    token = a.call("DW.TOKEN")
+    assert once(a, token, "DECRBY", "own", 30) == 70
+    deliver(a, b)
+    await_recovery(restore())
+    says(settled(a, "DW.ONCE", token, "DECRBY", "own", 30), UNKNOWN)
+    says(once(a, token, "SET", "own", 1, "NX"), UNKNOWN)  # its reply would be wrong
+    says(a.ask("DW.RESERVE", token, "own", 71, 1000), UNKNOWN)
+    later = a.call("DW.TOKEN")
+    b.stop()
+    assert once(a.restart(), later, "DECR", "own") == 69
+
+
+def a_frozen_clock_cannot_tell_the_age_of_a_token(a, b):
+    link(a, b)
+    a.pipeline("SET count 100", "SET session 1 EX 3600")
+    dabbawal("backup", url := f"file://{a.processes.dir}/archive", "--from", a.resp)
+    once(a, token := a.call("DW.TOKEN"), "DECRBY", "count", 30)
+    deliver(a, b)
+    shutil.rmtree(a.kill().dir)
+    dabbawal("restore", url, a.dir)
+    says(settled(a.start(), "DW.ONCE", token, "DECRBY", "count", 30), "go-on")
+    dabbawal("go-on", a.resp)
+    says(once(a, token, "DECRBY", "count", 30), UNKNOWN)
+    await_("a new token to work", lambda: once(a, a.call("DW.TOKEN"), "INCR", "count") == 71)
+
+
+def a_rebuilt_cluster_does_not_repeat_a_write(a, b):
+    link(a, b)
+    once(a, token := a.call("DW.TOKEN"), "INCRBY", "count", 30)
+    exchange(a, b)
+    shutil.rmtree(a.kill().dir)
+    set_up(a)
+    dabbawal("link", "replace", a.resp, a.name, b.resp)
+    says(settled(a, "DW.ONCE", token, "INCRBY", "count", 30), UNKNOWN)
+    exchange(a, b)
+    token = a.call("DW.TOKEN")
+    assert settled(a.restart("--durability", "os"), "DW.ONCE", token, "INCR", "count") == 31  # that loss is older
+
+
+play(the_router_reports_such_a_retry_at_once, a_write_that_a_failover_has_lost_is_not_repeated, a_retry_runs_once_the_others_show_that_nothing_is_lost,
+     a_sync_retry_waits_for_no_other_cluster, a_write_that_a_restore_has_lost_is_not_repeated,
+     a_frozen_clock_cannot_tell_the_age_of_a_token, a_rebuilt_cluster_does_not_repeat_a_write)
