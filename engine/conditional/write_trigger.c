@@ -53,6 +53,11 @@ int write_view_check_waiting(struct write_view *v, const void *key, size_t klen)
   return rc;
 }
 
+int write_view_check_reservation(struct write_view *v, const void *key, size_t klen, dw_lsn reserved, bool refunds) {
+  if (!has_key(v->e, key, klen)) return DW_OK;
+  return engine_write_trigger(v->e)->ops->check_reservation(v, key, klen, reserved, refunds);
+}
+
 int write_view_check_expiry(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
   return has_key(v->e, key, klen) ? engine_write_trigger(v->e)->ops->check_expiry(v, ns, key, klen) : DW_OK;
 }

@@ -82,7 +82,7 @@ dw_lsn engine_epoch_end(dw_engine *e, uint64_t hash) {
   return end;
 }
 
-struct recent_epochs engine_epochs_since(dw_engine *e, uint64_t since_ms) {
+struct recent_epochs engine_epochs_since(dw_engine *e, uint64_t since_ms, dw_lsn after) {
   struct recent_epochs found = {.first_start = UINT64_MAX};
   uint64_t next_ms = 0;
   engine_lock(e);
@@ -90,7 +90,7 @@ struct recent_epochs engine_epochs_since(dw_engine *e, uint64_t since_ms) {
     const struct epoch_record *r = &e->epochs.records[n];
     /* The record of a restore may have the time of the backup. */
     const uint64_t began_ms = r->gap == DW_GAP_RESTORE && next_ms ? next_ms : r->wall_ns / 1000000u;
-    if (began_ms < since_ms) break;
+    if (began_ms < since_ms || r->start.lsn < after) break;
     if (!next_ms) found.last_start = r->start.lsn, found.last_ms = began_ms;
     next_ms = began_ms;
     found.first_start = r->start.lsn;

@@ -214,7 +214,7 @@ int merge_prepare(struct write_view *v) {
   const struct merge_origin origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
   if (merge_origin_compare(origin, m->origin)) {
     if ((rc = load_clock(m, &k))) return rc;
-    m->epoch_began_ms = engine_epochs_since(m->engine, 0).last_ms;
+    m->epoch_began_ms = engine_epochs_since(m->engine, 0, 0).last_ms;
   }
   m->origin = origin;
   m->marked_lsn = 0;

@@ -21,6 +21,7 @@
 #include "engine/clock/cluster_time.h"
 #include "engine/core/internal.h"
 #include "engine/maintenance/disk_reserve.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 static const char key_prefix[] = "epoch/"; /* in NS_SYSTEM, then 16 hex digits: sorts by epoch */
@@ -149,13 +150,18 @@ uint64_t epochs_last_taken(const dw_engine *e) {
   return e->node.own_epoch > last ? e->node.own_epoch : last;
 }
 
-/* The time of a gap must not be earlier than any commit before it, whatever this node's clock shows. */
+/* The time of a gap or a promotion must not be earlier than any commit before it, whatever this node's clock shows. */
+static uint64_t epoch_time_ns(dw_engine *e, uint32_t reason, dw_history_gap gap) {
+  if (gap) return cluster_time_estimate(e);
+  return greatest(e->env->ops->wall_ns(e->env), reason == EPOCH_PROMOTED ? cluster_time_estimate(e) : 0);
+}
+
 int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_history_gap gap, dw_lsn commit_lsn) {
   struct wal_stat st;
   wal_stat(e->wal, &st);
   struct epoch_record rec = {.epoch = epoch,
                              .node_id = e->node.node_id,
-                             .wall_ns = gap ? cluster_time_estimate(e) : e->env->ops->wall_ns(e->env),
+                             .wall_ns = epoch_time_ns(e, reason, gap),
                              .reason = reason,
                              .start = st.end,
                              .gap = (uint16_t)gap};

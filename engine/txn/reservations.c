@@ -373,6 +373,13 @@ static int refuse(const struct reservation *r) {
   return dw_fail(DW_CONFLICT, "nothing was done: the reservation %s", what[r->state]);
 }
 
+int reservation_fail_missing(struct write_view *v, const dw_token *id) {
+  const int rc = write_view_check_token(v, token_ms(id->bytes));
+  return rc ? rc
+            : dw_fail(DW_NOT_FOUND,
+                      "nothing was done: the reservation does not exist, or it ended more than a day ago");
+}
+
 static int decide_end(void *arg, struct write_view *v, dw_batch *out) {
   struct asked *a = arg;
   struct reservation r = {.state = 0};
@@ -381,9 +388,10 @@ static int decide_end(void *arg, struct write_view *v, dw_batch *out) {
   const bool confirms = a->end == RESERVATION_CONFIRMED;
   if (rc == DW_OK && !r.amount && r.state != RESERVATION_CONFIRMED) rc = DW_NOT_FOUND; /* it was erased */
   if (rc == DW_NOT_FOUND) {
-    rc = dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
+    rc = reservation_fail_missing(v, a->id);
   } else if (rc == DW_OK && r.state == RESERVATION_HELD && !(confirms && write_view_now_ms(v) >= r.due_ms)) {
-    rc = reservation_end(a->e, v, out, &r, a->end, &notes);
+    rc = write_view_check_reservation(v, r.key.data, r.key.len, r.reserved, !confirms);
+    if (rc == DW_OK) rc = reservation_end(a->e, v, out, &r, a->end, &notes);
     if (rc == DW_OK) rc = counter_write_deltas(v, out, &notes);
   } else if (rc == DW_OK && (r.state == a->end || (!confirms && r.state == RESERVATION_EXPIRED))) {
     write_view_mark_retry(v, r.ended); /* cancelling an expired reservation succeeds: the effect is the same */

@@ -95,4 +95,7 @@ int reservation_record_replayed(struct write_view *, const dw_token *id, bool pe
 /* Reports that the commit about to be logged at this LSN makes a record due at due_ms. Requires the log role. */
 void reservations_schedule(dw_engine *, dw_lsn, uint64_t due_ms);
 
+/* For an id without a record. Returns the error of write_view_check_token, or else DW_NOT_FOUND. */
+int reservation_fail_missing(struct write_view *, const dw_token *id);
+
 #endif

@@ -74,8 +74,10 @@ static int refund(struct due_group *g, struct write_view *v, dw_batch *out, cons
     else if (write_view_is_locked(v, NS_USER, r.key.data, r.key.len) ||
              write_view_check_increment(v, r.key.data, r.key.len, false) == DW_CONFLICT)
       g->skips = true; /* a later pass refunds it */
-    else
+    else if ((rc = write_view_check_reservation(v, r.key.data, r.key.len, r.reserved, true)) == DW_OK)
       rc = reservation_end(g->e, v, out, &r, RESERVATION_EXPIRED, notes);
+    else if (rc != DW_WOULD_BLOCK)
+      g->skips = true, rc = DW_OK;
   }
   buf_free(&r.key);
   return rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED ? DW_OK : rc; /* skip records of a newer release */

@@ -170,7 +170,10 @@ static bool brings_lost_write(const struct merge *m, struct slice key) {
 int recovery_end_refunds(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
   struct value_head head = {0};
   struct buf value = {0};
-  if (!recovery_is_unfinished(&m->state) || k->has_field || k->database || !brings_lost_write(m, k->key)) return DW_OK;
+  const bool recovers = recovery_is_unfinished(&m->state);
+  if (k->has_field || k->database || !brings_lost_write(m, k->key)) return DW_OK;
+  if (!recovers && merge_rule_of(&m->state, k->key).kind == MERGE_BOUNDED)
+    return DW_OK; /* recovery_check_reservation */
   int rc = keyspace_get(&(struct keyspace){.log = v}, NS_USER, k->key, &head, &value);
   if (rc == DW_OK && head.first_reserved) {
     if (!m->warned_of_reservations)
@@ -178,7 +181,7 @@ int recovery_end_refunds(struct merge *m, struct write_view *v, dw_batch *out, c
                  "links have returned lost writes to counters with reservations. Those reservations may have ended "
                  "already, so they are not refunded; check these counters");
     m->warned_of_reservations = true;
-    const dw_lsn gap_lsn = m->state.recovery.gap_lsn;
+    const dw_lsn gap_lsn = recovers ? m->state.recovery.gap_lsn : engine_epochs_since(m->engine, 0, 0).last_start;
     head.first_reserved = greatest(head.first_reserved, least(gap_lsn, write_view_lsn(v) - 1) + 1);
     rc = batch_put_head(out, write_view_tag(v), NS_USER, k->key.data, k->key.n, &head, value.data, value.len);
   }

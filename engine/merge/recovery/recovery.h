@@ -61,8 +61,9 @@ int recovery_check(const struct merge *, struct slice key, const char *action);
 int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 /* The trigger's `may_refund`. A snapshot does not show which counters the lost writes of a retired origin changed. */
 bool recovery_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
-/* retries.c. The first is the trigger's `check_token`. Call the second before adding another cluster's ROW_SEEN. */
+/* retries.c. The first two are for the trigger. Call the third before adding another cluster's ROW_SEEN. */
 int recovery_check_token(struct write_view *, uint64_t made_ms, const struct block_need *);
+int recovery_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
 int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes
  * that in the progress, until it has caught up. The second takes any cluster's progress. It can also return true for

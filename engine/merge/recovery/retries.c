@@ -1,6 +1,6 @@
 /* An idempotency token does not travel over links. So if this cluster loses a commit that another one has pulled, the
  * write returns without its token, and a retry would repeat it. Only a token from before the loss can be such a retry
- * (recovery.h). */
+ * (recovery.h). The end of a reservation likewise returns without its record. */
 #include "engine/clock/cluster_time.h"
 #include "engine/core/live_options.h"
 #include "engine/merge/recovery/recovery.h"
@@ -24,6 +24,17 @@ static bool may_have_lost(dw_engine *e, const struct recent_epochs *since, const
   return since->has_gap || (since->has_promotion && !is_copied) || (since->has_restart && !is_synced);
 }
 
+static bool lacks_confirmation(dw_engine *e, const struct recent_epochs *since, const struct block_need *need,
+                               struct slice prefix) {
+  return may_have_lost(e, since, need) && recovery_find_unconfirmed(e, &merge_of(e)->state, since->last_start, prefix);
+}
+
+static int await_others(dw_engine *e) {
+  merge_tasks_request_mark(e);
+  return dw_fail(DW_TIMEOUT, "this attempt did nothing, but a linked cluster may have an earlier one that this cluster "
+                             "has lost. Try again with the same token or id; see `dabbawal link list`");
+}
+
 static int refuse(dw_engine *e) {
   if (cluster_time_is_frozen(e))
     return dw_fail(DW_UNSUPPORTED, "nothing was done now: a restore has frozen this cluster's clock, so it cannot tell "
@@ -38,13 +49,22 @@ int recovery_check_token(struct write_view *v, uint64_t made_ms, const struct bl
   const struct merge *m = merge_of(e);
   const struct merge_state *s = &m->state;
   if (made_ms > m->epoch_began_ms || !s->any_linked) return DW_OK;
-  const struct recent_epochs since = engine_epochs_since(e, made_ms);
+  const struct recent_epochs since = engine_epochs_since(e, made_ms, 0);
   const struct merge_row *loss = merge_rows_match(&s->progress, ROW_LOSS, (struct slice){0});
   if (loss && loss->number > since.first_start) return refuse(e);
-  if (!recovery_awaits_others(e, s, (struct slice){0}) &&
-      !(may_have_lost(e, &since, need) && recovery_find_unconfirmed(e, s, since.last_start, (struct slice){0})))
-    return DW_OK;
-  merge_tasks_request_mark(e);
-  return dw_fail(DW_TIMEOUT, "this attempt did nothing, but a linked cluster may have an earlier one that this cluster "
-                             "has lost. Try again with the same token or id; see `dabbawal link list`");
+  const bool waits =
+      recovery_awaits_others(e, s, (struct slice){0}) || lacks_confirmation(e, &since, need, (struct slice){0});
+  return waits ? await_others(e) : DW_OK;
+}
+
+/* Stock must be exact, so no failover may lose the end of its reservation. For other counters, recovery_end_refunds
+ * cancels the refund once a lost write has returned. */
+int recovery_check_reservation(struct write_view *v, const void *key, size_t klen, dw_lsn reserved, bool refunds) {
+  dw_engine *e = write_view_engine(v);
+  const struct slice name = {key, klen};
+  if (merge_rule_of(&merge_of(e)->state, name).kind == MERGE_BOUNDED) return write_view_require_failover_safety(v);
+  if (!refunds || recovery_waits(merge_of(e), name)) return DW_OK; /* the refund itself reports a recovery */
+  const struct recent_epochs since = engine_epochs_since(e, 0, reserved);
+  const struct block_need safest = {.mode = DW_SYNC, .durability = DW_DURABILITY_DISK};
+  return lacks_confirmation(e, &since, &safest, name) ? await_others(e) : DW_OK;
 }

@@ -6,7 +6,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from linked import await_recovery, await_replies, back_up, deliver, exchange, link, set_up
-from nodes import Router, dabbawal
+from nodes import Router, dabbawal, faked_clock, start_cluster
 from processes import await_, eventually
 from scenes import play, says
 
@@ -22,12 +22,12 @@ def settled(node, *command):
     return eventually("an answer", lambda: node.ask(*command), lambda reply: PENDING not in str(reply))
 
 
-def start_pair(a, follower, b, mode):
-    a.start("--mode", mode, "--peers", follower.peer)
-    follower.start("--mode", mode, "--primary", a.peer, "--peers", a.peer)
-    a.await_followers(1)
-    a.pipeline(f"DW.MERGE NAME {a.name}", "DW.MERGE SET count counter")
-    set_up(b, rules={"count": "counter"})
+def start_pair(a, follower, b, mode, *voters):
+    """Links the cluster of `a`, `follower` and the voters with the single node `b`."""
+    start_cluster((a, follower, *voters), "--mode", mode)
+    a.await_followers(1 + len(voters))
+    a.pipeline(f"DW.MERGE NAME {a.name}", "DW.MERGE SET count counter", "DW.MERGE SET count:stock bounded")
+    set_up(b, rules={"count": "counter", "count:stock": "bounded"})
     dabbawal("link", "add", a.resp, b.name, b.resp, "--prefix", "count", "--prefix", "tick")
     dabbawal("link", "add", b.resp, a.name, f"{a.address},{follower.address}", "--prefix", "count", "--prefix", "tick")
     for _ in range(2):  # the progress follows the writes
@@ -44,6 +44,7 @@ def a_write_that_a_failover_has_lost_is_not_repeated(a, follower, b):
     a.kill(), b.stop()
     dabbawal("promote", follower.start().resp, "--force")
     retries = ("DW.ONCE", token, "DECRBY", "count", 30), ("DW.RESERVE", reservation, "count", 5, 3600000), ("DW.OUTCOME", token)
+    retries += (("DW.CANCEL", reservation),)
     for retry in retries:
         says(follower.ask(*retry), PENDING)
     assert once(follower, unlinked, "INCR", "other") == 1
@@ -70,23 +71,72 @@ def the_router_reports_such_a_retry_at_once(a, follower, b, processes):
         assert client.call("DECR", "count") == 69
 
 
-def retry_after_switchover(a, follower, b, mode):
-    start_pair(a, follower, b, mode)
+def reserve(a, follower, key, hold_ms):
+    a.call("DW.RESERVE", reservation := a.call("DW.TOKEN"), key, 30, hold_ms)
+    follower.await_lsn("applied_lsn", a.set("other", 1))
+    return reservation
+
+
+def a_refund_that_a_failover_has_lost_is_not_repeated(a, follower, b, voter):
+    start_pair(a, follower, b, "async", voter)
+    a.call("INCRBY", "count:kept", 100)
+    voter.kill()
+    lost, kept = (reserve(a, follower, key, 3600000) for key in ("count", "count:kept"))
+    follower.stop()
+    a.call("DW.CANCEL", lost)
+    deliver(a, b)
+    a.kill(), b.stop(), voter.start()
+    dabbawal("promote", follower.start().resp)
+    says(follower.ask("DW.CANCEL", lost), PENDING)
+    b.start()
+    for reservation in (lost, kept):
+        assert settled(follower, "DW.CANCEL", reservation) == "OK"
+    await_replies((follower, b), ["MGET count count:kept"], [["100", "100"]])
+
+
+def no_failover_can_lose_the_end_of_a_reservation_of_stock(a, follower, b):
+    start_pair(a, follower, b, "async")
+    b.stop()
+    a.call("INCRBY", "count:stock", 1000)
+    held = reserve(a, follower, "count:stock", 3600000)
+    for key in ("count:stock", "count"):
+        reserve(a, follower, key, 5000)
+    follower.kill()
+    await_("the other refund", lambda: a.call("GET", "count") == "100")
+    for command in ("DW.CONFIRM", "DW.CANCEL"):
+        says(a.ask(command, held), "must survive a failover")
+    assert a.call("GET", "count:stock") == "940"
+    follower.start()
+    await_("the refund of stock", lambda: a.call("GET", "count:stock") == "970")
+
+
+def retry_after_switchover(a, follower, b):
     token = a.call("DW.TOKEN")
     b.stop()
     dabbawal("switchover", a.resp, follower.resp)
     return "DW.ONCE", token, "INCR", "count"
 
 
+def a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new(a, follower, b):
+    start_pair(a, follower, b, "async")
+    follower.stop().env = faked_clock(FAKETIME="-10m")
+    follower.start().await_lsn("applied_lsn", a.set("other", 1))
+    retry = retry_after_switchover(a, follower, b)
+    says(follower.ask(*retry), PENDING)
+    await_("a new token to work", lambda: once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101)
+
+
 def a_retry_runs_once_the_others_show_that_nothing_is_lost(a, follower, b):
-    retry = retry_after_switchover(a, follower, b, "async")
+    start_pair(a, follower, b, "async")
+    retry = retry_after_switchover(a, follower, b)
     says(follower.ask(*retry), PENDING)
     b.start()
     assert settled(follower, *retry) == 101
 
 
 def a_sync_retry_waits_for_no_other_cluster(a, follower, b):
-    retry = retry_after_switchover(a, follower, b, "sync")
+    start_pair(a, follower, b, "sync")
+    retry = retry_after_switchover(a, follower, b)
     follower.await_followers(1)
     assert follower.call(*retry) == 101
 
@@ -134,6 +184,7 @@ def a_rebuilt_cluster_does_not_repeat_a_write(a, b):
     assert settled(a.restart("--durability", "os"), "DW.ONCE", token, "INCR", "count") == 31  # that loss is older
 
 
-play(the_router_reports_such_a_retry_at_once, a_write_that_a_failover_has_lost_is_not_repeated, a_retry_runs_once_the_others_show_that_nothing_is_lost,
-     a_sync_retry_waits_for_no_other_cluster, a_write_that_a_restore_has_lost_is_not_repeated,
+play(a_refund_that_a_failover_has_lost_is_not_repeated, no_failover_can_lose_the_end_of_a_reservation_of_stock,
+     the_router_reports_such_a_retry_at_once, a_write_that_a_failover_has_lost_is_not_repeated, a_retry_runs_once_the_others_show_that_nothing_is_lost,
+     a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new, a_sync_retry_waits_for_no_other_cluster, a_write_that_a_restore_has_lost_is_not_repeated,
      a_frozen_clock_cannot_tell_the_age_of_a_token, a_rebuilt_cluster_does_not_repeat_a_write)

@@ -136,8 +136,7 @@ static int check_counter(void *arg, struct write_view *v, dw_batch *out) {
   const int rc = reservation_get(v, ((struct request *)call->state)->id.bytes, &r);
   call->key_denied = rc == DW_OK && r.amount && !user_may_key(call->user, PERM_WRITE, r.key.data, r.key.len);
   buf_free(&r.key);
-  if (rc != DW_NOT_FOUND) return rc;
-  return dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
+  return rc == DW_NOT_FOUND ? reservation_fail_missing(v, &((struct request *)call->state)->id) : rc;
 }
 
 static int end_reservation(struct admin_call *call) {
