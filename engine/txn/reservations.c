@@ -373,11 +373,13 @@ static int refuse(const struct reservation *r) {
   return dw_fail(DW_CONFLICT, "nothing was done: the reservation %s", what[r->state]);
 }
 
+static int does_not_exist(void) {
+  return dw_fail(DW_NOT_FOUND, "nothing was done: the reservation does not exist, or it ended more than a day ago");
+}
+
 int reservation_fail_missing(struct write_view *v, const dw_token *id) {
   const int rc = write_view_check_token(v, token_ms(id->bytes));
-  return rc ? rc
-            : dw_fail(DW_NOT_FOUND,
-                      "nothing was done: the reservation does not exist, or it ended more than a day ago");
+  return rc ? rc : does_not_exist();
 }
 
 static int decide_end(void *arg, struct write_view *v, dw_batch *out) {
@@ -386,8 +388,9 @@ static int decide_end(void *arg, struct write_view *v, dw_batch *out) {
   struct counter_deltas notes = {.n = 0};
   int rc = reservation_get_for_client(v, a->id, &r);
   const bool confirms = a->end == RESERVATION_CONFIRMED;
-  if (rc == DW_OK && !r.amount && r.state != RESERVATION_CONFIRMED) rc = DW_NOT_FOUND; /* it was erased */
-  if (rc == DW_NOT_FOUND) {
+  if (rc == DW_OK && !r.amount && r.state != RESERVATION_CONFIRMED) {
+    rc = does_not_exist(); /* it was erased */
+  } else if (rc == DW_NOT_FOUND) {
     rc = reservation_fail_missing(v, a->id);
   } else if (rc == DW_OK && r.state == RESERVATION_HELD && !(confirms && write_view_now_ms(v) >= r.due_ms)) {
     rc = write_view_check_reservation(v, r.key.data, r.key.len, r.reserved, !confirms);
