@@ -1179,7 +1179,7 @@ START_TEST(a_copy_refunds_nothing_if_a_snapshot_may_hide_a_confirmation) {
   OK(dw_declare_copy(engines[B]));
   ck_assert(snapshot_skips_something(B));
   AWAIT("the recovery", (exchange(), !status(B).recovering));
-  OK(dw_cancel(engines[B], NULL, &id, NULL));
+  AWAIT("the others to confirm the new epoch", (exchange(), dw_cancel(engines[B], NULL, &id, NULL) == DW_OK));
   everywhere("xc", "6");
 }
 END_TEST
