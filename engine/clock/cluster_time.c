@@ -123,6 +123,7 @@ void engine_log_time_heard(dw_engine *e, uint64_t time_ns, uint64_t round_trip_n
   pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
   if (time_ns < e->time->store_bound) e->time->store_bound = time_ns;
+  e->time->has_heard_primary = true;
   primary_clock_report(&e->time->primary, time_ns, round_trip_ns, mono);
   publish_estimate(e, mono);
   pthread_mutex_unlock(&e->time->mu);
@@ -140,6 +141,13 @@ bool cluster_time_is_frozen(dw_engine *e) {
   const bool frozen = e->time->frozen != 0;
   pthread_mutex_unlock(&e->time->mu);
   return frozen;
+}
+
+bool cluster_time_has_heard_primary(dw_engine *e) {
+  pthread_mutex_lock(&e->time->mu);
+  const bool has_heard = e->time->has_heard_primary;
+  pthread_mutex_unlock(&e->time->mu);
+  return has_heard;
 }
 
 uint64_t cluster_time_estimate(dw_engine *e) {

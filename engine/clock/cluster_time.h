@@ -14,6 +14,8 @@ void cluster_time_begin(dw_engine *);
 /* Resumes a primary's frozen clock (time_freeze.h). Returns the time at which it was frozen, or 0 if it was not. */
 uint64_t cluster_time_resume(dw_engine *);
 bool cluster_time_is_frozen(dw_engine *);
+/* Returns true if a primary has reported its time since this engine opened. A promotion then continues that time. */
+bool cluster_time_has_heard_primary(dw_engine *);
 /* Reports that the log contains a block with this timestamp. */
 void cluster_time_seen(dw_engine *, uint64_t wall_ns);
 /* Reports the store's time bound: no block in the store is later than `upto`. */

@@ -125,7 +125,12 @@ int write_view_check_token(struct write_view *v, uint64_t made_ms) {
   const int rc = t->in_use ? write_view_batch(v, &own.data, &own.n) : DW_OK;
   if (rc || !t->in_use) return rc;
   const struct triggering_write w = describe(own, v->out, &v->e->conditional_writes->increments);
-  return (own.n || v->out->ops) && !touches(v->e, &w) ? DW_OK : t->ops->check_token(v, made_ms, &v->request->need);
+  if ((own.n || v->out->ops) && !touches(v->e, &w)) return DW_OK;
+  return t->ops->check_token(v, made_ms, &v->request->need, v->is_first_attempt);
+}
+
+void write_view_mark_first_attempt(struct write_view *v) {
+  v->is_first_attempt = true;
 }
 
 /* While the trigger runs, the view shows the state before the write. */

@@ -82,21 +82,22 @@ dw_lsn engine_epoch_end(dw_engine *e, uint64_t hash) {
   return end;
 }
 
-struct recent_epochs engine_epochs_since(dw_engine *e, uint64_t since_ms, dw_lsn after) {
+struct recent_epochs engine_recent_epochs(dw_engine *e, uint64_t since_ms) {
   struct recent_epochs found = {.first_start = UINT64_MAX};
   uint64_t next_ms = 0;
+  bool is_recent = true;
   engine_lock(e);
   for (size_t n = e->epochs.count; n-- > 0;) {
     const struct epoch_record *r = &e->epochs.records[n];
     /* The record of a restore may have the time of the backup. */
     const uint64_t began_ms = r->gap == DW_GAP_RESTORE && next_ms ? next_ms : r->wall_ns / 1000000u;
-    if (began_ms < since_ms || r->start.lsn < after) break;
-    if (!next_ms) found.last_start = r->start.lsn, found.last_ms = began_ms;
+    if (!next_ms) found.last_ms = began_ms;
     next_ms = began_ms;
-    found.first_start = r->start.lsn;
-    found.has_promotion |= r->reason == EPOCH_PROMOTED;
-    found.has_restart |= r->reason != EPOCH_CREATED;
-    found.has_gap |= r->gap != 0;
+    is_recent &= began_ms >= since_ms;
+    if (is_recent) found.first_start = r->start.lsn;
+    if (!found.restart && r->reason != EPOCH_CREATED) found.restart = r->start.lsn + 1;
+    if (!found.promotion && r->reason == EPOCH_PROMOTED) found.promotion = r->start.lsn + 1;
+    if (!found.gap && r->gap) found.gap = r->start.lsn + 1;
   }
   engine_unlock(e);
   return found;

@@ -127,6 +127,11 @@ static bool implies(const struct merge_row *a, const struct merge_row *b) {
          slice_begins(row_prefix(b), row_prefix(a));
 }
 
+uint64_t merge_rows_number(const struct merge_rows *rows, uint8_t kind) {
+  const struct merge_row *r = merge_rows_match(rows, kind, (struct slice){0});
+  return r ? r->number : 0;
+}
+
 int merge_rows_raise(struct merge_rows *rows, const struct merge_row *row, bool *changed) {
   size_t kept = 0;
   for (size_t i = 0; i < rows->count; i++)

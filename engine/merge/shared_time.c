@@ -25,17 +25,12 @@ void merge_note_puller_time(dw_engine *e, uint64_t puller, uint64_t own_ms) {
   pthread_mutex_unlock(&m->clock_mu);
 }
 
-static uint64_t stored_time(const struct merge_state *s) {
-  const struct merge_row *r = merge_rows_match(&s->progress, ROW_CONFIRMED_TIME, (struct slice){0});
-  return r ? r->number : 0;
-}
-
 void merge_note_primary(dw_engine *e, const struct merge_state *s) {
   struct merge *m = merge_of(e);
   const uint64_t monotonic_ms = env_mono_ms(engine_env(e));
   pthread_mutex_lock(&m->clock_mu);
   m->primary_since_ms = greatest(monotonic_ms, (uint64_t)1);
-  m->confirmed_ms = stored_time(s);
+  m->confirmed_ms = merge_rows_number(&s->progress, ROW_CONFIRMED_TIME);
   pthread_mutex_unlock(&m->clock_mu);
 }
 
@@ -104,7 +99,7 @@ uint64_t merge_expiry_ms(dw_engine *e, const struct merge_state *s, uint64_t wal
 }
 
 bool merge_should_store_time(const struct merge_state *s, uint64_t expiry_ms) {
-  const uint64_t stored_ms = stored_time(s);
+  const uint64_t stored_ms = merge_rows_number(&s->progress, ROW_CONFIRMED_TIME);
   return expiry_ms && (expiry_ms >= stored_ms + HOUR_MS || expiry_ms + HOUR_MS <= stored_ms) && is_only_pulled_from(s);
 }
 
@@ -130,6 +125,15 @@ void merge_forget_time(dw_engine *e, uint64_t source) {
   linked_clock_forget(&m->linked_clock, source);
   linked_clock_forget(&m->puller_clocks, source);
   pthread_mutex_unlock(&m->clock_mu);
+}
+
+uint64_t merge_epoch_start_ms(struct write_view *v) {
+  struct merge *m = merge_of(write_view_engine(v));
+  const uint64_t monotonic_ms = env_mono_ms(engine_env(m->engine));
+  pthread_mutex_lock(&m->clock_mu);
+  const uint64_t of_pullers = m->linked_clock.count ? 0 : linked_clock_earliest(&m->puller_clocks, monotonic_ms);
+  pthread_mutex_unlock(&m->clock_mu);
+  return greatest(merge_write_ms(v), of_pullers) - (monotonic_ms - m->epoch_noted_ms);
 }
 
 uint64_t merge_write_ms(struct write_view *v) {

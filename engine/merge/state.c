@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/key_locks.h"
@@ -14,6 +15,7 @@
 #include "engine/merge/recovery/recovery.h"
 #include "engine/merge/tasks.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 
 static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o', ABSENCE_KEY = 'a', CLOCK_KEY = 'c';
 #define MARK_BYTES 16u /* the origin's id, and the LSN */
@@ -214,7 +216,9 @@ int merge_prepare(struct write_view *v) {
   const struct merge_origin origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
   if (merge_origin_compare(origin, m->origin)) {
     if ((rc = load_clock(m, &k))) return rc;
-    m->epoch_began_ms = engine_epochs_since(m->engine, 0, 0).last_ms;
+    m->epoch_began_ms = engine_recent_epochs(m->engine, 0).last_ms;
+    m->epoch_noted_ms = env_mono_ms(engine_env(m->engine));
+    m->has_heard_primary = cluster_time_has_heard_primary(m->engine);
   }
   m->origin = origin;
   m->marked_lsn = 0;

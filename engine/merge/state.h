@@ -42,7 +42,8 @@ enum merge_row_kind {
   /* `holder` has sent the write of `origin` at the LSN `number`, but not its progress. Unless that was its current
    * origin, `rule.cluster` is its incarnation, which may have the write without any progress for it. */
   ROW_RECEIVED = 'R',
-  ROW_LOSS = 'o', /* at the LSN `number`, this cluster last heard of more writes that it had lost (recovery/) */
+  ROW_LOSS = 'o',      /* at the LSN `number`, this cluster last heard of more writes that it had lost (recovery/) */
+  ROW_LOSS_TIME = 'O', /* `number` is the merge_epoch_start_ms of that moment, if its own clock may have been slow */
   ROW_CONFIRMED_TIME = 'v',  /* `number` is a time that has passed on a puller's clock too (shared_time.c) */
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
   ROW_UNLINKED = 'L', /* a setting: `origin` has unlinked `prefix`; `number` is 1 once it has no records (unlink.c) */
@@ -102,6 +103,7 @@ struct merge_row *merge_rows_match(const struct merge_rows *, uint8_t kind, stru
 /* Adds a ROW_SEEN or ROW_DROPPED unless another implies it, and removes those that it implies. */
 int merge_rows_raise(struct merge_rows *, const struct merge_row *, bool *changed);
 int merge_rows_raise_all(struct merge_rows *, const struct merge_rows *added, bool *changed);
+uint64_t merge_rows_number(const struct merge_rows *, uint8_t kind); /* of the only row of that kind, or 0 */
 dw_lsn merge_rows_seen(const struct merge_rows *, uint64_t holder, struct slice key, struct merge_origin);
 /* The same within any prefix. A ROW_RECEIVED has its link's prefixes, and does not say which key was written. */
 dw_lsn merge_rows_seen_anywhere(const struct merge_rows *, uint64_t holder, struct merge_origin);
@@ -203,6 +205,8 @@ struct merge {
   struct merge_origin origin;
   struct hybrid_clock clock;
   uint64_t epoch_began_ms; /* in the leader: when `origin` began, since the Unix epoch */
+  uint64_t epoch_noted_ms; /* in the leader: the monotonic time of its first decision in that epoch */
+  bool has_heard_primary;  /* in the leader: cluster_time_has_heard_primary at that time */
   dw_lsn marked_lsn;       /* of its last write since `state` was read, or 0 */
   uint64_t sale_waited_ns; /* when a sale last began or went on to wait for stock */
   bool warned_of_reservations;
@@ -251,6 +255,9 @@ uint64_t merge_slowest_ms(dw_engine *, uint64_t wall_ms);
 uint64_t merge_expiry_ms(dw_engine *, const struct merge_state *, uint64_t wall_ms);
 uint64_t merge_puller_offset_ms(dw_engine *, const struct merge_state *); /* as in dw_merge_status */
 void merge_note_primary(dw_engine *, const struct merge_state *);         /* call it at the start of each epoch */
+/* In the leader. Returns when its epoch began according to the shared time, or else to the pullers' clocks. Returns a
+ * time in the far future until it has heard another cluster's clock. */
+uint64_t merge_epoch_start_ms(struct write_view *);
 /* These take a result of merge_expiry_ms. The caller of the second saves the progress. */
 bool merge_should_store_time(const struct merge_state *, uint64_t expiry_ms);
 int merge_store_time(struct merge *, uint64_t expiry_ms);

@@ -12,16 +12,17 @@
 
 typedef unsigned long long ull;
 
-static void put_token(struct link *l, const struct request *q) {
-  wire_put(&l->wire, "$16\r\n", 5);
+/* A linked cluster that has lost writes must doubt any token without the mark of a first attempt. */
+static void put_token(struct link *l, const struct request *q, bool has_first_mark) {
+  wire_put(&l->wire, has_first_mark ? "$17\r\n" : "$16\r\n", 5);
   wire_put(&l->wire, q->token.bytes, sizeof q->token.bytes);
-  wire_put(&l->wire, "\r\n", 2);
+  wire_put(&l->wire, has_first_mark ? "F\r\n" : "\r\n", has_first_mark ? 3 : 2);
 }
 
 static void put_outcome(struct link *l, const struct request *q) {
   static const char start[] = "*2\r\n$10\r\nDW.OUTCOME\r\n";
   wire_put(&l->wire, start, sizeof start - 1);
-  put_token(l, q);
+  put_token(l, q, false);
 }
 
 /* A new link watches nothing, so a watched transaction must not run on it. But if its EXEC was already sent, it may
@@ -51,7 +52,7 @@ static void revoke_skipped_writes(struct client *c, struct link *l) {
   if (count < 2) return;
   wire_put(&l->wire, start, (size_t)snprintf(start, sizeof start, "*%zu\r\n$12\r\nDW.REPEATING\r\n", count + 1));
   for (size_t i = c->head; i < c->tail; i++)
-    if (repeats_token(request_at(c, i))) put_token(l, request_at(c, i));
+    if (repeats_token(request_at(c, i))) put_token(l, request_at(c, i), false);
   l->setup++;
   l->repeating = true;
 }
@@ -213,13 +214,14 @@ static void make_token(struct router *r, struct link *l, struct request *q) {
   q->token_made = true;
 }
 
-static void put_with_token(struct link *l, const struct request *q, const uint8_t *bytes, size_t size) {
+static void put_with_token(const struct client *c, struct link *l, const struct request *q, const uint8_t *bytes,
+                           size_t size) {
   char start[48];
   const uint8_t *args = (const uint8_t *)memchr(bytes, '\n', size) + 1;
   const int n =
       snprintf(start, sizeof start, "*%lu\r\n$7\r\nDW.ONCE\r\n", strtoul((const char *)bytes + 1, NULL, 10) + 2);
   wire_put(&l->wire, start, (size_t)n);
-  put_token(l, q);
+  put_token(l, q, !q->attempts.maybe_done && c->router->v.nodes[c->node].takes_first_mark);
   wire_put(&l->wire, args, size - (size_t)(args - bytes));
 }
 
@@ -237,7 +239,7 @@ static void send_group(struct client *c, struct link *l, struct request *first) 
   static const uint8_t exec[] = "*1\r\n$4\r\nEXEC\r\n";
   if (!first->token_made) make_token(c->router, l, first);
   c->sent_at += write_groups_put(c, l);
-  put_with_token(l, first, exec, sizeof exec - 1);
+  put_with_token(c, l, first, exec, sizeof exec - 1);
   first->attempts.in_flight = true;
   c->sent += first->group.size;
 }
@@ -262,7 +264,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
   if (q->conflict)
     wire_command(&l->wire, "DISCARD");
   else if (q->wrap)
-    put_with_token(l, q, bytes, q->size);
+    put_with_token(c, l, q, bytes, q->size);
   else if (!rewritten && !put_resumed_scan(c, l, q, bytes))
     wire_put(&l->wire, bytes, q->size);
   q->attempts.in_flight = !q->conflict;

@@ -181,7 +181,8 @@ int recovery_end_refunds(struct merge *m, struct write_view *v, dw_batch *out, c
                  "links have returned lost writes to counters with reservations. Those reservations may have ended "
                  "already, so they are not refunded; check these counters");
     m->warned_of_reservations = true;
-    const dw_lsn gap_lsn = recovers ? m->state.recovery.gap_lsn : engine_epochs_since(m->engine, 0, 0).last_start;
+    const dw_lsn gap_lsn =
+        recovers ? m->state.recovery.gap_lsn : greatest(engine_recent_epochs(m->engine, 0).restart, (dw_lsn)1) - 1;
     head.first_reserved = greatest(head.first_reserved, least(gap_lsn, write_view_lsn(v) - 1) + 1);
     rc = batch_put_head(out, write_view_tag(v), NS_USER, k->key.data, k->key.n, &head, value.data, value.len);
   }

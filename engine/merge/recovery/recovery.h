@@ -62,7 +62,7 @@ int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, con
 /* The trigger's `may_refund`. A snapshot does not show which counters the lost writes of a retired origin changed. */
 bool recovery_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
 /* retries.c. The first two are for the trigger. Call the third before adding another cluster's ROW_SEEN. */
-int recovery_check_token(struct write_view *, uint64_t made_ms, const struct block_need *);
+int recovery_check_token(struct write_view *, uint64_t made_ms, const struct block_need *, bool is_first_attempt);
 int recovery_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
 int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes

@@ -207,14 +207,15 @@ int recovery_check(const struct merge *m, struct slice key, const char *action) 
                    action, merge_cluster_name(s, recovery_find_unconfirmed(m->engine, s, r->number, key)).text);
   const struct merge_text name = merge_cluster_name(s, r->holder);
   if (r->kind == ROW_PULLED)
-    return dw_fail(DW_CONFLICT,
-                   "nothing was done: this cluster cannot %s: it may lack writes that are in %s, which only pulls. Let "
-                   "that connect, pull from it, or run `dabbawal merge stop-waiting`",
-                   action, name.text);
+    return dw_fail(
+        DW_CONFLICT,
+        "nothing was done: this cluster cannot %s: it may lack writes that are in %s, which only pulls. Start "
+        "its link, pull from it, or run `dabbawal merge stop-waiting`",
+        action, name.text);
   if (s->recovery.is_replaced)
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this restored or replaced cluster cannot %s until it has caught up with the "
-                   "cluster %s, which knew an earlier one; see `dabbawal link list`",
+                   "cluster %s, which knew its predecessor; see `dabbawal link list`",
                    action, name.text);
   return dw_fail(
       DW_CONFLICT,

@@ -4,11 +4,10 @@
 #ifndef DW_ENGINE_MERGE_RULES_HYBRID_CLOCK_H
 #define DW_ENGINE_MERGE_RULES_HYBRID_CLOCK_H
 
+#include "engine/merge/rules/linked_clock.h"
 #include "wal/base/minmax.h"
 
 #define HYBRID_TIME_MAX (UINT64_MAX >> 1) /* in the year 6429; records with later times are rejected */
-
-#define HYBRID_MAX_LEAD_MS 5000u
 
 struct hybrid_clock {
   uint64_t last;    /* the latest time that it has seen or returned */
@@ -43,7 +42,7 @@ static inline void hybrid_clock_raise_floor(struct hybrid_clock *c, uint64_t tim
  * the one from the busier cluster would win. The result then follows the wall clock instead. */
 static inline uint64_t hybrid_clock_stamp(struct hybrid_clock *c, uint64_t wall_ms) {
   const uint64_t next = hybrid_clock_next(c, wall_ms);
-  const uint64_t limit_ms = greatest(wall_ms, hybrid_time_ms(c->floor)) + HYBRID_MAX_LEAD_MS;
+  const uint64_t limit_ms = greatest(wall_ms, hybrid_time_ms(c->floor)) + LINKED_CLOCK_MAX_OFFSET_MS;
   if (hybrid_time_ms(next) <= limit_ms) return c->written = next;
   struct hybrid_clock own = {.last = greatest(c->floor, hybrid_time_ms(c->written) <= limit_ms ? c->written : 0)};
   return c->written = hybrid_clock_next(&own, wall_ms);

@@ -100,8 +100,7 @@ bool merge_expires_early(const struct merge_record *, uint64_t deadline_ms, uint
 bool merge_expiry_is_early(const struct merge_record *, uint64_t expired_time, uint64_t cluster, uint64_t now_ms);
 /* Returns true if the record has a TTL change that `seen` does not cover. */
 bool merge_has_unseen_ttl_change(const struct merge_record *, merge_progress_fn seen, void *arg);
-/* Sets *loser, without a value, if `r` has a TTL change that `other` has not seen, and their join ends the key more
- * than MERGE_EARLY_EXPIRY_MS earlier. */
+
 struct ttl_contest {
   const struct merge_record *joined;
   struct merge_rule rule;
@@ -109,6 +108,8 @@ struct ttl_contest {
   merge_progress_fn retired;     /* covers the writes of retired origins */
   void *arg;
 };
+/* Sets *loser, without a value, if `r` has a TTL change that `other` has not seen, and their join ends the key more
+ * than MERGE_EARLY_EXPIRY_MS earlier. */
 bool merge_find_lost_ttl(const struct ttl_contest *, const struct merge_record *r, const struct merge_record *other,
                          struct merge_entry *loser);
 

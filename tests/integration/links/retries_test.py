@@ -5,7 +5,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import await_recovery, await_replies, back_up, deliver, exchange, link, set_up
+from linked import await_recovery, await_replies, back_up, deliver, exchange, findings, link, set_up
 from nodes import Router, dabbawal, faked_clock, start_cluster
 from processes import await_, eventually
 from scenes import play, says
@@ -20,6 +20,10 @@ def once(node, token, *command):
 def settled(node, *command):
     """Returns the reply once the node has heard from the other clusters."""
     return eventually("an answer", lambda: node.ask(*command), lambda reply: PENDING not in str(reply))
+
+
+def is_later_than(token, ms):
+    return lambda other: int(other.replace("-", "")[:12], 16) > int(token.replace("-", "")[:12], 16) + ms
 
 
 def start_pair(a, follower, b, mode, *voters):
@@ -48,10 +52,10 @@ def a_write_that_a_failover_has_lost_is_not_repeated(a, follower, b):
     for retry in retries:
         says(follower.ask(*retry), PENDING)
     assert once(follower, unlinked, "INCR", "other") == 1
-    await_("a new token to work", lambda: once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101)
     b.start()
     for retry in retries:
         says(settled(follower, *retry), "STALE", UNKNOWN)
+    assert once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 66
     await_replies((follower, b), ["GET count"], ["66"])
 
 
@@ -110,6 +114,21 @@ def no_failover_can_lose_the_end_of_a_reservation_of_stock(a, follower, b):
     await_("the refund of stock", lambda: a.call("GET", "count:stock") == "970")
 
 
+def a_forced_removal_ends_the_wait_for_a_sale_that_lacks_a_follower(a, follower, b, voter):
+    start_pair(a, follower, b, "async", voter)
+    b.stop()
+    voter.await_lsn("applied_lsn", a.call("INCRBY", "count:stock", 1000) and a.set("other", 1))
+    voter.freeze()
+    says(a.ask("DECR", "count:stock"), "INDOUBT")
+    a.kill(), voter.kill()
+    dabbawal("promote", follower.resp)
+    dabbawal("follow", voter.start().resp, follower.peer)
+    follower.await_followers(1)
+    eventually("the finding", lambda: findings(follower), lambda found: "writes-in-doubt" in found)
+    dabbawal("member", "remove", follower.resp, a.peer, "--force")
+    assert follower.call("DECR", "count:stock") == 998
+
+
 def retry_after_switchover(a, follower, b):
     token = a.call("DW.TOKEN")
     b.stop()
@@ -157,6 +176,73 @@ def a_write_that_a_restore_has_lost_is_not_repeated(a, b):
     assert once(a.restart(), later, "DECR", "own") == 69
 
 
+def lose_a_write(a, b):
+    """Returns the function that restores `a`, and a retry of the write that this loses."""
+    link(a, b)
+    a.set("count", 100)
+    restore = back_up(a)
+    retry = "DW.ONCE", a.call("DW.TOKEN"), "DECRBY", "count", 30
+    assert a.call(*retry) == 70
+    deliver(a, b)
+    return restore, retry
+
+
+def a_restore_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
+    restore, retry = lose_a_write(a, b)
+    b.stop()
+    a.env = faked_clock(FAKETIME="-10m")
+    router = Router(processes, restore()).start("--timeout", "1s")
+    says(a.ask(*retry), PENDING)
+    says(router.ask(*retry), PENDING)
+    assert router.call("INCR", "count") == 101
+    b.start()
+    says(settled(a, *retry), UNKNOWN)
+    await_replies((a, b), ["GET count"], ["71"])
+    b.stop()
+    says(a.restart().ask(*retry), UNKNOWN)
+    a.stop().env = None
+    says(a.start().ask(*retry), UNKNOWN)
+    assert once(a, a.call("DW.TOKEN"), "INCR", "count") == 72
+
+
+def a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
+    _, retry = lose_a_write(a, b)
+    shutil.rmtree(a.kill().dir)
+    a.env = faked_clock(FAKETIME="-10m")
+    set_up(a)
+    dabbawal("link", "replace", a.resp, a.name, b.resp)
+    says(settled(a, *retry), UNKNOWN, "Correct the wrong clock")
+    assert Router(processes, a).start().call("INCR", "count") == 71
+
+
+def a_follower_that_restarts_on_a_slow_clock_does_not_make_a_token_seem_new(a, follower, b, voter):
+    start_pair(a, follower, b, "async", voter)
+    follower.kill(), voter.kill()
+    retry = "DW.ONCE", eventually("a later token", lambda: a.call("DW.TOKEN"), is_later_than(a.call("DW.TOKEN"), 2000)), "DECRBY", "count", 30
+    assert a.call(*retry) == 70
+    deliver(a, b)
+    a.kill(), b.stop(), voter.start()
+    follower.env = faked_clock(FAKETIME="-10m")
+    dabbawal("promote", follower.start().resp)
+    says(follower.ask(*retry), PENDING)
+    follower.stop().env = None
+    says(follower.start().ask(*retry), PENDING)
+    b.start()
+    says(settled(follower, *retry), UNKNOWN)
+
+
+def tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected(a, b):
+    restore, retry = lose_a_write(a, b)
+    b.stop().env = faked_clock(FAKETIME="+1d")
+    b.start()
+    await_recovery(restore())
+    says(once(a, a.call("DW.TOKEN"), "INCR", "count"), "Correct the wrong clock")
+    b.stop().env = None
+    b.start()
+    await_("a new token to work", lambda: once(a, a.call("DW.TOKEN"), "INCR", "count") == 71)
+    says(a.ask(*retry), UNKNOWN)
+
+
 def a_frozen_clock_cannot_tell_the_age_of_a_token(a, b):
     link(a, b)
     a.pipeline("SET count 100", "SET session 1 EX 3600")
@@ -187,4 +273,7 @@ def a_rebuilt_cluster_does_not_repeat_a_write(a, b):
 play(a_refund_that_a_failover_has_lost_is_not_repeated, no_failover_can_lose_the_end_of_a_reservation_of_stock,
      the_router_reports_such_a_retry_at_once, a_write_that_a_failover_has_lost_is_not_repeated, a_retry_runs_once_the_others_show_that_nothing_is_lost,
      a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new, a_sync_retry_waits_for_no_other_cluster, a_write_that_a_restore_has_lost_is_not_repeated,
-     a_frozen_clock_cannot_tell_the_age_of_a_token, a_rebuilt_cluster_does_not_repeat_a_write)
+     a_frozen_clock_cannot_tell_the_age_of_a_token, a_rebuilt_cluster_does_not_repeat_a_write,
+     a_restore_on_a_slow_clock_does_not_make_a_token_seem_new, a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new,
+     a_follower_that_restarts_on_a_slow_clock_does_not_make_a_token_seem_new, tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected,
+     a_forced_removal_ends_the_wait_for_a_sale_that_lacks_a_follower)

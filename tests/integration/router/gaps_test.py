@@ -41,7 +41,7 @@ class EarlierRelease(Relay):
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 20):
                 data = re.sub(rb"dw(_process:|_event_classes:)", rb"xx\1", data)
-                target.sendall(data.replace(b"dw_router_protocol:5", b"dw_router_protocol:3"))
+                target.sendall(data.replace(b"dw_router_protocol:6", b"dw_router_protocol:3"))
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
 

@@ -96,7 +96,7 @@ static bool resume_retry(struct conn *c, const struct cmd *cmd) {
   struct retry found;
   if (t->evalsha_sent && c->queue.count) return false;
   if (t->retries.len && take_retry(&t->retries, NULL, command_fingerprint(cmd, c->db), &found))
-    t->next = (struct write_token){FROM_DW_TOKEN, found.id};
+    t->next = (struct write_token){.source = FROM_DW_TOKEN, .id = found.id};
   return true;
 }
 
@@ -184,7 +184,7 @@ static enum handled cmd_dw_token(struct conn *c, const struct cmd *cmd) {
   } else if (cmd->argc == 2) {
     if (!token_argument(c, cmd, 1, &id)) return HANDLED;
     forget_retry(&c->tokens, &id);
-    c->tokens.next = (struct write_token){FROM_DW_TOKEN, id};
+    c->tokens.next = (struct write_token){.source = FROM_DW_TOKEN, .id = id};
     c->tokens.refused = false;
     resp_simple(&c->output.buf, "OK");
   } else if (dw_prepared_make_id(c->s->e, &id) == DW_OK) {
@@ -201,7 +201,9 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
   const bool exec = cmd_is(&inner, 0, "exec");
   dw_token id;
-  if (!token_parse(cmd, 1, &id))
+  /* A router appends one byte to its own token in a first attempt. */
+  const bool is_first_attempt = c->routed && cmd->argl[1] == sizeof id.bytes + 1;
+  if (!parse_uuid(cmd->argv[1], cmd->argl[1] - is_first_attempt, &id) || !token_valid(&id))
     return refuse(c, cmd, "the idempotency token must be a version 7 UUID, as text or as 16 bytes");
   if (c->txn.open && !exec)
     return refuse(
@@ -218,7 +220,8 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   }
   forget_retry(t, &id);
   /* Recording a token is a write, and a transaction of a user who may not write has nothing to repeat. */
-  if (!exec || auth_has_permissions(c, PERM_WRITE)) t->current = (struct write_token){FROM_DW_ONCE, id};
+  if (!exec || auth_has_permissions(c, PERM_WRITE))
+    t->current = (struct write_token){FROM_DW_ONCE, id, is_first_attempt};
   return resp_run_inner(c, &inner, spec);
 }
 
