@@ -96,14 +96,20 @@ class Cluster:
         new = self.nodes[(self.nodes.index(self.primary) + 1) % len(self.nodes)]
         dabbawal("switchover", self.primary.address, new.address)
         self.primary = new
-        new.await_followers(2)
+        self.await_routers()
 
     def kill(self):
         old = self.primary
         self.primary = kill_and_promote(old, *self.followers())
         self.start(old)
         dabbawal("follow", old.address, self.primary.peer)
+        self.await_routers()
+
+    def await_routers(self):
+        """A fault lasts until the routers know the new primary, because one that does not can still lose a WATCH."""
         self.primary.await_followers(2)
+        for router in self.routers:
+            router.await_primary(self.relays[self.primary])
 
     def count(self, direction, size):
         """Returns the trap if these bytes fire it."""
