@@ -131,13 +131,13 @@ class LargeCopies(Workload):
 class Balance(Workload):
     """Both regions change one linked number. Each change writes a linked receipt in the same transaction.
 
-    The clients do not use the router. Its tokens hold within one cluster, so a change that it repeats after lost history could
-    also come back over the link.
+    A client with its own token first repeats its last such change, which a restore may have lost and a link may return.
     """
 
     def __init__(self, world, name):
         super().__init__(world, name)
         self.key, self.retired, self.applied = f"{LINKED}{name}:balance", 0, collections.Counter()
+        self.last_with_token = {}
 
     def receipts(self, op):
         return f"{LINKED}hash:{self.name}#{op.round}"
@@ -145,7 +145,18 @@ class Balance(Workload):
     def operate(self, worker, op, rng):
         op.detail = 4 if rng.random() < 0.3 else -rng.randint(1, 3)
         change = ("INCRBY" if op.detail > 0 else "DECRBY", self.key, abs(op.detail))
-        return worker.connection(False).send(["MULTI"], change, ("HSET", self.receipts(op), op.id, op.detail), ["EXEC"])
+        commands, way = (["MULTI"], change, ("HSET", self.receipts(op), op.id, op.detail)), rng.choice(("direct", "routed", "token"))
+        connection = worker.connection(way == "routed")
+        if way != "token":
+            return connection.send(*commands, ["EXEC"])
+        client = worker, op.round, op.region.merge_name  # a token holds within one cluster
+        if client in self.last_with_token:
+            connection.send(*self.last_with_token[client])
+        commands += (("DW.ONCE", new_token(), "EXEC"),)
+        result = connection.send(*commands)
+        if result[0] == DONE:
+            self.last_with_token[client] = commands
+        return result
 
     def balance(self, data):
         return int(elements(data[self.world.regions[0]], self.key).get(None, 0))
