@@ -86,6 +86,13 @@ void write_view_skip_tracking(struct write_view *);
 int write_view_require_all_keys(struct write_view *);
 /* Marks this write as a retry of the write at this LSN. Nothing is logged, and the result carries that LSN. */
 void write_view_mark_retry(struct write_view *, dw_lsn);
+/* What the owner of an idempotency token knows, for write_view_check_token. */
+enum token_attempt {
+  ATTEMPT_UNKNOWN,
+  ATTEMPT_FIRST, /* no earlier attempt has taken effect */
+  ATTEMPT_REPEAT /* an earlier attempt may have, less than a minute ago */
+};
+void write_view_set_attempt(struct write_view *, enum token_attempt);
 /* Call this at the end of a decide function that may be slow. If the group has taken too long, the writes after this
  * one move to the next group. */
 void write_view_end_group_if_slow(struct write_view *);

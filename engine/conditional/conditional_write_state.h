@@ -53,11 +53,11 @@ struct write_view {
   bool unsettled;                   /* the write has seen data that is logged but not applied */
   bool drop;
   bool ends_group;
-  bool is_movable;                       /* a worker could repeat what the decide function has done */
-  uint64_t trigger_records;              /* how many more the trigger may read; 0 once it has exceeded that */
-  bool own_run;                          /* the group has room for the write in a block of its own */
-  bool untracked;                        /* set by write_view_skip_tracking */
-  bool is_first_attempt;                 /* set by write_view_mark_first_attempt */
+  bool is_movable;          /* a worker could repeat what the decide function has done */
+  uint64_t trigger_records; /* how many more the trigger may read; 0 once it has exceeded that */
+  bool own_run;             /* the group has room for the write in a block of its own */
+  bool untracked;           /* set by write_view_skip_tracking */
+  enum token_attempt attempt;
   bool reads_group;                      /* set by write_view_read_from_group */
   const struct prefetch_set *prefetched; /* may be NULL */
   dw_lsn repeats;

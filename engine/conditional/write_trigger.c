@@ -119,18 +119,18 @@ static bool touches(const dw_engine *e, const struct triggering_write *w) {
   return ops->touches(e, w->own.body, w->own.body_bytes) || ops->touches(e, w->decided.body, w->decided.body_bytes);
 }
 
-int write_view_check_token(struct write_view *v, uint64_t made_ms) {
+int write_view_check_token(struct write_view *v, const dw_token *token) {
   const struct write_trigger *t = engine_write_trigger(v->e);
   struct slice own = {0};
   const int rc = t->in_use ? write_view_batch(v, &own.data, &own.n) : DW_OK;
   if (rc || !t->in_use) return rc;
   const struct triggering_write w = describe(own, v->out, &v->e->conditional_writes->increments);
   if ((own.n || v->out->ops) && !touches(v->e, &w)) return DW_OK;
-  return t->ops->check_token(v, made_ms, &v->request->need, v->is_first_attempt);
+  return t->ops->check_token(v, token, &v->request->need, v->attempt);
 }
 
-void write_view_mark_first_attempt(struct write_view *v) {
-  v->is_first_attempt = true;
+void write_view_set_attempt(struct write_view *v, enum token_attempt attempt) {
+  v->attempt = attempt;
 }
 
 /* While the trigger runs, the view shows the state before the write. */

@@ -82,22 +82,15 @@ dw_lsn engine_epoch_end(dw_engine *e, uint64_t hash) {
   return end;
 }
 
-struct recent_epochs engine_recent_epochs(dw_engine *e, uint64_t since_ms) {
-  struct recent_epochs found = {.first_start = UINT64_MAX};
-  uint64_t next_ms = 0;
-  bool is_recent = true;
+struct newest_epochs engine_newest_epochs(dw_engine *e, bool skips_last) {
+  struct newest_epochs found = {0};
   engine_lock(e);
-  for (size_t n = e->epochs.count; n-- > 0;) {
-    const struct epoch_record *r = &e->epochs.records[n];
-    /* The record of a restore may have the time of the backup. */
-    const uint64_t began_ms = r->gap == DW_GAP_RESTORE && next_ms ? next_ms : r->wall_ns / 1000000u;
-    if (!next_ms) found.last_ms = began_ms;
-    next_ms = began_ms;
-    is_recent &= began_ms >= since_ms;
-    if (is_recent) found.first_start = r->start.lsn;
-    if (!found.restart && r->reason != EPOCH_CREATED) found.restart = r->start.lsn + 1;
-    if (!found.promotion && r->reason == EPOCH_PROMOTED) found.promotion = r->start.lsn + 1;
-    if (!found.gap && r->gap) found.gap = r->start.lsn + 1;
+  for (size_t i = 0; i + skips_last < e->epochs.count; i++) {
+    const struct epoch_record *r = &e->epochs.records[i];
+    found.began_ms = r->wall_ns / 1000000u;
+    if (r->reason != EPOCH_CREATED) found.restart = r->start.lsn + 1;
+    if (r->reason == EPOCH_PROMOTED) found.promotion = r->start.lsn + 1;
+    if (r->gap) found.gap = r->start.lsn + 1;
   }
   engine_unlock(e);
   return found;

@@ -44,13 +44,11 @@ WITHOUT_MU struct store_health engine_store_health(dw_engine *); /* from the las
 WITHOUT_MU uint64_t engine_epoch_hash_upto(dw_engine *, uint64_t epoch);
 /* Returns the last LSN of the epoch with this hash, UINT64_MAX if it is the newest, or 0 if the history lacks it. */
 WITHOUT_MU dw_lsn engine_epoch_end(dw_engine *, uint64_t hash);
-/* Times are in ms since the Unix epoch. */
-struct recent_epochs {
-  dw_lsn first_start; /* the last LSN before the first epoch that began at or after `since_ms`, or UINT64_MAX */
-  uint64_t last_ms;   /* when the newest epoch began */
-  dw_lsn restart, promotion, gap; /* the first LSN of the newest epoch of each kind, however old it is, or 0 */
+struct newest_epochs {
+  uint64_t began_ms;              /* of the newest epoch, since the Unix epoch */
+  dw_lsn restart, promotion, gap; /* the first LSN of the newest epoch of each kind, or 0 */
 };
-WITHOUT_MU struct recent_epochs engine_recent_epochs(dw_engine *, uint64_t since_ms);
+WITHOUT_MU struct newest_epochs engine_newest_epochs(dw_engine *, bool skips_last);
 /* Says why a primary's sync writes have fewer copies than usual, as in "the cluster ...", or returns NULL. */
 WITHOUT_MU const char *engine_weakness(dw_engine *);
 

@@ -43,7 +43,7 @@ typedef struct {
 
 /* Makes the id of a new transaction from the cluster's time, on the primary of its decider. An id from dw_token_make
  * works too, but a decider with a gap in its history (dw_history) then answers DW_TXN_UNKNOWN if it has no record of
- * it. Errors: as dw_token_make. */
+ * it. The id is also the best idempotency token for linked keys (docs/guides/tokens.md). Errors: as dw_token_make. */
 DW_API int dw_prepared_make_id(dw_engine *, dw_token *id);
 
 /* Validates the transaction like dw_txn_commit, stores its writes without making them visible, and locks the keys and

@@ -103,10 +103,10 @@ bool merge_should_store_time(const struct merge_state *s, uint64_t expiry_ms) {
   return expiry_ms && (expiry_ms >= stored_ms + HOUR_MS || expiry_ms + HOUR_MS <= stored_ms) && is_only_pulled_from(s);
 }
 
-int merge_store_time(struct merge *m, uint64_t expiry_ms) {
+int merge_store_time(struct merge *m, uint8_t kind, uint64_t time_ms) {
   m->trigger->loaded = false;
-  (void)merge_rows_remove(&m->state.progress, ROW_CONFIRMED_TIME, 0, (struct slice){0});
-  return merge_rows_add(&m->state.progress, &(struct merge_row){.kind = ROW_CONFIRMED_TIME, .number = expiry_ms});
+  (void)merge_rows_remove(&m->state.progress, kind, 0, (struct slice){0});
+  return merge_rows_add(&m->state.progress, &(struct merge_row){.kind = kind, .number = time_ms});
 }
 
 uint64_t merge_puller_offset_ms(dw_engine *e, const struct merge_state *s) {
@@ -127,13 +127,12 @@ void merge_forget_time(dw_engine *e, uint64_t source) {
   pthread_mutex_unlock(&m->clock_mu);
 }
 
-uint64_t merge_epoch_start_ms(struct write_view *v) {
-  struct merge *m = merge_of(write_view_engine(v));
-  const uint64_t monotonic_ms = env_mono_ms(engine_env(m->engine));
+uint64_t merge_fastest_ms(dw_engine *e, uint64_t monotonic_ms) {
+  struct merge *m = merge_of(e);
   pthread_mutex_lock(&m->clock_mu);
-  const uint64_t of_pullers = m->linked_clock.count ? 0 : linked_clock_earliest(&m->puller_clocks, monotonic_ms);
+  const uint64_t latest = linked_clock_latest(&m->linked_clock, monotonic_ms);
   pthread_mutex_unlock(&m->clock_mu);
-  return greatest(merge_write_ms(v), of_pullers) - (monotonic_ms - m->epoch_noted_ms);
+  return latest ? latest : UINT64_MAX;
 }
 
 uint64_t merge_write_ms(struct write_view *v) {

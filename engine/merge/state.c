@@ -216,8 +216,8 @@ int merge_prepare(struct write_view *v) {
   const struct merge_origin origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
   if (merge_origin_compare(origin, m->origin)) {
     if ((rc = load_clock(m, &k))) return rc;
-    m->epoch_began_ms = engine_recent_epochs(m->engine, 0).last_ms;
-    m->epoch_noted_ms = env_mono_ms(engine_env(m->engine));
+    m->epoch_began_ms = engine_newest_epochs(m->engine, false).began_ms;
+    m->epoch_monotonic_ms = env_mono_ms(engine_env(m->engine));
     m->has_heard_primary = cluster_time_has_heard_primary(m->engine);
   }
   m->origin = origin;

@@ -43,7 +43,8 @@ enum merge_row_kind {
    * origin, `rule.cluster` is its incarnation, which may have the write without any progress for it. */
   ROW_RECEIVED = 'R',
   ROW_LOSS = 'o',      /* at the LSN `number`, this cluster last heard of more writes that it had lost (recovery/) */
-  ROW_LOSS_TIME = 'O', /* `number` is the merge_epoch_start_ms of that moment, if its own clock may have been slow */
+  ROW_LOSS_TIME = 'O', /* `number` is the shared time of that moment */
+  ROW_CLEARED = 'C', /* `holder` only pulls `prefix`, and had no lost writes in the epoch whose first LSN is `number` */
   ROW_CONFIRMED_TIME = 'v',  /* `number` is a time that has passed on a puller's clock too (shared_time.c) */
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
   ROW_UNLINKED = 'L', /* a setting: `origin` has unlinked `prefix`; `number` is 1 once it has no records (unlink.c) */
@@ -204,11 +205,11 @@ struct merge {
   struct merge_state state;
   struct merge_origin origin;
   struct hybrid_clock clock;
-  uint64_t epoch_began_ms; /* in the leader: when `origin` began, since the Unix epoch */
-  uint64_t epoch_noted_ms; /* in the leader: the monotonic time of its first decision in that epoch */
-  bool has_heard_primary;  /* in the leader: cluster_time_has_heard_primary at that time */
-  dw_lsn marked_lsn;       /* of its last write since `state` was read, or 0 */
-  uint64_t sale_waited_ns; /* when a sale last began or went on to wait for stock */
+  uint64_t epoch_began_ms;     /* in the leader: when `origin` began, since the Unix epoch */
+  uint64_t epoch_monotonic_ms; /* in the leader: the monotonic time of its first decision in that epoch */
+  bool has_heard_primary;      /* in the leader: cluster_time_has_heard_primary at that time */
+  dw_lsn marked_lsn;           /* of its last write since `state` was read, or 0 */
+  uint64_t sale_waited_ns;     /* when a sale last began or went on to wait for stock */
   bool warned_of_reservations;
   bool wrote;                    /* the current write has used its dot */
   bool sells;                    /* on a worker: the write takes `bounded` stock */
@@ -255,12 +256,11 @@ uint64_t merge_slowest_ms(dw_engine *, uint64_t wall_ms);
 uint64_t merge_expiry_ms(dw_engine *, const struct merge_state *, uint64_t wall_ms);
 uint64_t merge_puller_offset_ms(dw_engine *, const struct merge_state *); /* as in dw_merge_status */
 void merge_note_primary(dw_engine *, const struct merge_state *);         /* call it at the start of each epoch */
-/* In the leader. Returns when its epoch began according to the shared time, or else to the pullers' clocks. Returns a
- * time in the far future until it has heard another cluster's clock. */
-uint64_t merge_epoch_start_ms(struct write_view *);
-/* These take a result of merge_expiry_ms. The caller of the second saves the progress. */
-bool merge_should_store_time(const struct merge_state *, uint64_t expiry_ms);
-int merge_store_time(struct merge *, uint64_t expiry_ms);
+/* Returns what the fastest clock of a source showed at a monotonic time, or UINT64_MAX if none is known. */
+uint64_t merge_fastest_ms(dw_engine *, uint64_t monotonic_ms);
+bool merge_should_store_time(const struct merge_state *, uint64_t expiry_ms); /* as the ROW_CONFIRMED_TIME */
+/* Replaces the only row of that kind. The caller saves the progress. */
+int merge_store_time(struct merge *, uint8_t kind, uint64_t time_ms);
 
 /* Gets the leader's or the worker's state for a decide function of this folder. The write is then not treated as a
  * local write. It sets the pointer even if it fails. */

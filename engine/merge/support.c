@@ -243,6 +243,9 @@ enum merge_puller_state merge_note_puller(dw_engine *e, const struct merge_filte
       const enum merge_puller_state of_prefix = puller_judge(e, &s, &hello->rows, has_lost_writes, &row);
       if (of_prefix > state) state = of_prefix;
       rc = add_if_new(e, &s, &row, news);
+      row.kind = ROW_CLEARED, row.origin = (struct merge_origin){0};
+      row.number = has_lost_writes ? 0 : engine_newest_epochs(e, false).restart;
+      if (rc == DW_OK && row.number) rc = add_if_new(e, &s, &row, news);
     }
   }
   merge_state_free(&s);

@@ -48,6 +48,7 @@ struct merge_upkeep {
   struct merge_rows unlisted; /* from list_lost_write. Each `holder` is the LSN to be confirmed */
   bool aged;                  /* the write must store `absence` */
   bool announces, stores_time;
+  uint64_t loss_ms; /* from recovery_corrected_loss_ms */
 };
 
 int merge_upkeep_create(struct merge *m) {
@@ -182,7 +183,7 @@ static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct 
 }
 
 static bool changes_progress(const struct merge_upkeep *u) {
-  return u->aged || u->announces || u->stores_time;
+  return u->aged || u->announces || u->stores_time || u->loss_ms;
 }
 
 static bool is_unlinking(const struct merge_upkeep *u) {
@@ -209,7 +210,8 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   int rc = merge_begin(v, &m);
   if (rc == DW_OK && write_view_epoch(v) != u->epoch) rc = dw_fail(DW_STALE, "this node's role has changed");
   if (rc == DW_OK && u->announces) rc = merge_announce_support(m, &u->pullers);
-  if (rc == DW_OK && u->stores_time) rc = merge_store_time(m, u->now_ms);
+  if (rc == DW_OK && u->stores_time) rc = merge_store_time(m, ROW_CONFIRMED_TIME, u->now_ms);
+  if (rc == DW_OK && u->loss_ms) rc = merge_store_time(m, ROW_LOSS_TIME, u->loss_ms);
   u->next_slots = 0;
   for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && !u->next_slots && take_bytes(&rest, &key);)
     rc = u->adopting ? adopt(m, v, out, key) : collect(m, v, out, key, &dropped);
@@ -374,6 +376,7 @@ static bool step(dw_engine *e, uint64_t now) {
   if (rc == DW_OK && u->state.any_linked) rc = stability_age(&u->state, &u->absence, wall_ms, &u->aged);
   u->announces = rc == DW_OK && merge_find_support(e, &u->state, &u->pullers);
   u->stores_time = rc == DW_OK && merge_should_store_time(&u->state, u->now_ms);
+  u->loss_ms = rc == DW_OK ? recovery_corrected_loss_ms(e, &u->state) : 0;
   u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
   const bool idle = rc == DW_OK && !begin_step(u, now);
   if (rc == DW_OK && !idle) rc = dw_snapshot_create(e, NULL, &snapshot);

@@ -14,6 +14,7 @@
 #include "engine/role/history.h"
 #include "engine/txn/batch_plan.h"
 #include "engine/txn/token_internal.h"
+#include "engine/txn/token_mark.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -173,8 +174,9 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
 
 /* ---- the public calls ------------------------------------------------------------------------------ */
 
-/* The primary judges an id by cluster time, which may differ from its wall clock. The mark leaves fewer random bits, so
- * a counter in the first 12 of them keeps a busy node from repeating an id. */
+/* The primary judges an id by cluster time, which may differ from its wall clock. The marks leave fewer random bits, so
+ * a counter in the first 12 of them keeps a busy node from repeating an id. A frozen clock repeats its times, so such
+ * an id cannot spare the bits for the epoch's mark. */
 int dw_prepared_make_id(dw_engine *e, dw_token *id) {
   static atomic_uint counter;
   CANCEL_GUARD;
@@ -182,11 +184,13 @@ int dw_prepared_make_id(dw_engine *e, dw_token *id) {
   if (engine_ours(e)) return DW_INVALID;
   const uint64_t gap_epoch = history_get(e).gap_epoch;
   const int rc = dw_token_make(id);
-  if (rc == DW_OK && engine_is_primary(e)) token_set_ms(id, cluster_time_for_id_ms(e));
-  if (rc || !gap_epoch) return rc;
+  const bool is_primary = engine_is_primary(e);
+  if (rc == DW_OK && is_primary) token_set_ms(id, cluster_time_for_id_ms(e));
+  if (rc || (!gap_epoch && !is_primary)) return rc;
   const unsigned n = counter++;
   id->bytes[6] = (uint8_t)(0x70 | (n >> 8 & 0x0f));
   id->bytes[7] = (uint8_t)n;
+  if (is_primary && !cluster_time_is_frozen(e)) token_mark_epoch(id, engine_epoch_hash_upto(e, 0));
   id_mark(id, gap_epoch);
   return DW_OK;
 }

@@ -295,7 +295,7 @@ static int reserve(struct write_view *v, dw_batch *out, struct asked *a, struct 
   rc = counter_reserve(v, out, a->key, a->klen, a->amount, &r->left, &notes);
   if (rc == DW_OK || rc == DW_CONFLICT) show_left(a, r->left);
   if (rc == DW_CONFLICT) return token_check_conflict(v, a->id);
-  if (rc == DW_OK) rc = write_view_check_token(v, token_ms(a->id->bytes));
+  if (rc == DW_OK) rc = write_view_check_token(v, a->id);
   if (rc == DW_OK) rc = buf_append(&r->key, a->key, a->klen);
   if (rc) return rc;
   r->state = RESERVATION_HELD;
@@ -378,7 +378,7 @@ static int does_not_exist(void) {
 }
 
 int reservation_fail_missing(struct write_view *v, const dw_token *id) {
-  const int rc = write_view_check_token(v, token_ms(id->bytes));
+  const int rc = write_view_check_token(v, id);
   return rc ? rc : does_not_exist();
 }
 

@@ -194,13 +194,13 @@ int token_check(struct write_view *v, const dw_token *t, struct plan_result *res
 }
 
 int token_check_conflict(struct write_view *v, const dw_token *t) {
-  const int rc = write_view_check_token(v, token_ms(t->bytes));
+  const int rc = write_view_check_token(v, t);
   return rc ? rc : DW_CONFLICT;
 }
 
 int token_record_write(struct write_view *v, const dw_token *t, const struct plan_result *result,
                        const struct buf *extra, dw_batch *out) {
-  const int rc = write_view_check_token(v, token_ms(t->bytes));
+  const int rc = write_view_check_token(v, t);
   return rc ? rc : note(v, t, TOKEN_DONE, result, extra, out);
 }
 
@@ -259,7 +259,7 @@ static int decide_outcome(void *arg, struct write_view *v, dw_batch *out) {
   int rc = look_for_write(v, q->token, &r);
   if (rc == DW_NOT_FOUND) {
     rc = can_be_new(v, q->token);
-    if (rc == DW_OK) rc = write_view_check_token(v, token_ms(q->token->bytes));
+    if (rc == DW_OK) rc = write_view_check_token(v, q->token);
     return rc ? rc : revoke_token(v, q->token, out);
   }
   if (rc) return rc;

@@ -12,11 +12,12 @@
 
 typedef unsigned long long ull;
 
-/* A linked cluster that has lost writes must doubt any token without the mark of a first attempt. */
-static void put_token(struct link *l, const struct request *q, bool has_first_mark) {
-  wire_put(&l->wire, has_first_mark ? "$17\r\n" : "$16\r\n", 5);
+/* An extra byte can say whether this is a repeat, which a linked cluster that has lost writes needs to know. */
+static void put_token(struct link *l, const struct request *q, bool tells_attempt) {
+  wire_put(&l->wire, tells_attempt ? "$17\r\n" : "$16\r\n", 5);
   wire_put(&l->wire, q->token.bytes, sizeof q->token.bytes);
-  wire_put(&l->wire, has_first_mark ? "F\r\n" : "\r\n", has_first_mark ? 3 : 2);
+  if (tells_attempt) wire_put(&l->wire, q->attempts.maybe_done ? "R" : "F", 1);
+  wire_put(&l->wire, "\r\n", 2);
 }
 
 static void put_outcome(struct link *l, const struct request *q) {
@@ -221,7 +222,7 @@ static void put_with_token(const struct client *c, struct link *l, const struct 
   const int n =
       snprintf(start, sizeof start, "*%lu\r\n$7\r\nDW.ONCE\r\n", strtoul((const char *)bytes + 1, NULL, 10) + 2);
   wire_put(&l->wire, start, (size_t)n);
-  put_token(l, q, !q->attempts.maybe_done && c->router->v.nodes[c->node].takes_first_mark);
+  put_token(l, q, c->router->v.nodes[c->node].takes_attempt);
   wire_put(&l->wire, args, size - (size_t)(args - bytes));
 }
 

@@ -176,7 +176,7 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   n->takes_resumes = node_info_number(info, "dw_router_protocol") >= 3;
   n->reports_gaps = node_info_number(info, "dw_router_protocol") >= 4;
   n->tells_peer = node_info_number(info, "dw_router_protocol") >= 5;
-  n->takes_first_mark = node_info_number(info, "dw_router_protocol") >= 6;
+  n->takes_attempt = node_info_number(info, "dw_router_protocol") >= 6;
   n->process = node_info_number(info, "dw_process");
   n->event_classes = (uint32_t)node_info_number(info, "dw_event_classes");
   n->events_from = node_info_number(info, "dw_events_from");

@@ -50,7 +50,7 @@ struct node_facts {
   bool takes_resumes;     /* its release takes RESUMES and EXEC in DW.ROUTED */
   bool reports_gaps;      /* its release takes RESUMES GAPS */
   bool tells_peer;        /* its release takes PEER in DW.ROUTED */
-  bool takes_first_mark;  /* its release takes a 17th byte in the token of DW.ONCE, which marks a first attempt */
+  bool takes_attempt;     /* its release takes a 17th byte in the token of DW.ONCE */
   bool has_scan_after;    /* its release has SCAN AFTER and SCRIPT SHOW */
   bool takes_groups;      /* it accepts DW.GROUP at present */
   bool listed;            /* the primary had it among its nodes at the last probe */

@@ -75,6 +75,8 @@ dw_sim_test(links_rule_changes 75000001 ${rule_seeds})
 math(EXPR type_seeds "(${link_seeds} + 5) / 6")
 dw_sim_test(links_types 140000001 ${type_seeds})
 dw_sim_test(links_lives 145000001 ${rule_seeds})
+# From 149000000 on, clients also repeat increments with their tokens.
+dw_sim_test(links_retries 149000001 ${type_seeds})
 # In these two, one cluster keeps a tombstone that the others have dropped.
 dw_sim_test(links_preferred_tombstone 70000994 1)
 dw_sim_test(links_resolved_tombstone 70004033 1)

@@ -67,6 +67,24 @@ bool puller_is_awaited(const struct merge_state *s, const struct merge_row *pull
          may_have_lost_writes(s, pulled, narrower_prefix(pulled, prefix)) && !recovery_has_given_up(s, pulled->holder);
 }
 
+static bool is_cleared(const struct merge_state *s, uint64_t puller, struct slice keys, dw_lsn lsn) {
+  EACH_ROW(r, &s->progress, ROW_CLEARED) {
+    if (r->holder == puller && r->number >= lsn && slice_begins(keys, row_prefix(r))) return true;
+  }
+  return false;
+}
+
+bool pullers_lack_clearance(const struct merge_state *s, dw_lsn lsn, struct slice prefix) {
+  EACH_ROW(r, &s->progress, ROW_PULLED) {
+    const struct slice keys = narrower_prefix(r, prefix);
+    if (r->origin.cluster == s->cluster && prefixes_overlap(prefix, row_prefix(r)) &&
+        puller_only_pulls(s, r->holder, keys) && !recovery_has_given_up(s, r->holder) &&
+        !is_cleared(s, r->holder, keys, lsn))
+      return true;
+  }
+  return false;
+}
+
 /* ---- adding rows ----------------------------------------------------------------------------------- */
 
 /* Returns true if the puller has writes of this cluster, and none from after a loss. */

@@ -118,7 +118,7 @@ static int settle_erased_stock(struct merge *m, struct write_view *v, dw_batch *
 
 /* ---- the end --------------------------------------------------------------------------------------- */
 
-static bool knows_other_cluster(const struct merge_state *s) {
+bool recovery_knows_other_cluster(const struct merge_state *s) {
   EACH_ROW(r, &s->progress, ROW_SEEN) {
     if (merge_is_of_other_cluster(s, r)) return true;
   }
@@ -133,7 +133,8 @@ int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *wa
     waits |= recovery_waits_for(m->engine, s, &s->progress.at[i]);
   const bool others_wait = waits & OTHER_RIGHTS_WAIT;
   *waiting = waits != 0;
-  if (*waiting && knows_other_cluster(s) && merge_origin_compare(s->marked, m->origin)) (void)merge_writer_of(m, v);
+  if (*waiting && recovery_knows_other_cluster(s) && merge_origin_compare(s->marked, m->origin))
+    (void)merge_writer_of(m, v);
   if (s->recovery.is_catching_up && !others_wait) merge_upkeep_settings_changed(m, write_view_lsn(v));
   bool is_sole_heir = false; /* the clusters that knew another incarnation are forgotten */
   int rc = others_wait ? DW_OK : settle_erased_stock(m, v, out);
@@ -182,7 +183,7 @@ int recovery_end_refunds(struct merge *m, struct write_view *v, dw_batch *out, c
                  "already, so they are not refunded; check these counters");
     m->warned_of_reservations = true;
     const dw_lsn gap_lsn =
-        recovers ? m->state.recovery.gap_lsn : greatest(engine_recent_epochs(m->engine, 0).restart, (dw_lsn)1) - 1;
+        recovers ? m->state.recovery.gap_lsn : greatest(engine_newest_epochs(m->engine, false).restart, (dw_lsn)1) - 1;
     head.first_reserved = greatest(head.first_reserved, least(gap_lsn, write_view_lsn(v) - 1) + 1);
     rc = batch_put_head(out, write_view_tag(v), NS_USER, k->key.data, k->key.n, &head, value.data, value.len);
   }
@@ -211,7 +212,7 @@ bool recovery_may_refund(struct write_view *v, const void *key, size_t klen, dw_
 /* A cluster that knows no other one has merged nothing, and has lost no write that another one has. */
 static bool had_earlier_life(const struct merge *m, const struct merge_rows *sent) {
   const struct merge_state *s = &m->state;
-  if (knows_other_cluster(s)) return false;
+  if (recovery_knows_other_cluster(s)) return false;
   EACH_ROW(r, sent, ROW_SEEN) {
     const bool has_merged = r->holder == s->cluster && r->origin.cluster != s->cluster && r->number;
     if (has_merged || merge_is_lost_write(m->engine, s, r->origin, r->number)) return true;
@@ -234,7 +235,7 @@ static bool has_recovered_too_early(const struct merge *m, const struct merge_ro
 }
 
 int recovery_await_first_link(struct merge *m, dw_batch *out) {
-  if (knows_other_cluster(&m->state)) return DW_OK;
+  if (recovery_knows_other_cluster(&m->state)) return DW_OK;
   int rc = put_owner(m, out, catching_up);
   m->trigger->loaded = false;
   if (rc == DW_OK) rc = merge_rows_raise(&m->state.progress, &(struct merge_row){.kind = ROW_REBUILT}, &(bool){false});

@@ -34,12 +34,20 @@ bool recovery_awaits_others(dw_engine *, const struct merge_state *, struct slic
 /* Returns a cluster that pulls keys of the prefix and has confirmed no epoch that ends after the LSN, or 0. */
 uint64_t recovery_find_unconfirmed(dw_engine *, const struct merge_state *, dw_lsn, struct slice prefix);
 
+bool recovery_knows_other_cluster(const struct merge_state *);
+/* Returns the time to which the ROW_LOSS_TIME must go back, because a fast clock has been corrected or forgotten, or 0.
+ */
+uint64_t recovery_corrected_loss_ms(dw_engine *, const struct merge_state *);
+
 bool recovery_has_given_up(const struct merge_state *, uint64_t cluster); /* see dw_merge_stop_waiting */
 
 /* pullers.c. The first returns true if a cluster that only pulls may have writes that its source has lost. The second
  * does so for one ROW_PULLED, unless the operator has given those writes up. */
 bool pullers_may_have_lost_writes(const struct merge_state *, struct slice key);
 bool puller_is_awaited(const struct merge_state *, const struct merge_row *, struct slice prefix);
+/* Returns true unless each cluster that only pulls has connected without lost writes since an epoch began at the LSN.
+ */
+bool pullers_lack_clearance(const struct merge_state *, dw_lsn, struct slice prefix);
 /* Returns false for this cluster, and for one that links back, is forgotten or has unlinked the key. */
 bool puller_only_pulls(const struct merge_state *, uint64_t cluster, struct slice key);
 /* Returns true while the pullers that an earlier release has recorded may still lack their rows. */
@@ -62,7 +70,7 @@ int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, con
 /* The trigger's `may_refund`. A snapshot does not show which counters the lost writes of a retired origin changed. */
 bool recovery_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
 /* retries.c. The first two are for the trigger. Call the third before adding another cluster's ROW_SEEN. */
-int recovery_check_token(struct write_view *, uint64_t made_ms, const struct block_need *, bool is_first_attempt);
+int recovery_check_token(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt);
 int recovery_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
 int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes

@@ -7,36 +7,41 @@
 #include "engine/merge/tasks.h"
 #include "engine/policy/policies.h"
 #include "engine/txn/token_internal.h"
-
-/* An epoch that does not continue the time of a primary starts from the machine's clock. If that is slow, the tokens of
- * lost writes seem to be from this epoch, and only the clocks of the other clusters show that they are older. */
-static bool may_have_slow_clock(const struct merge *m) {
-  return !m->has_heard_primary || recovery_is_unfinished(&m->state);
-}
+#include "engine/txn/token_mark.h"
+#include "wal/base/service/clock.h"
 
 int recovery_note_loss(struct merge *m, struct write_view *v, const struct merge_row *seen, bool *changed) {
   struct merge_state *s = &m->state;
   if (!merge_is_lost_write(m->engine, s, seen->origin, seen->number) || !merge_lacks(s, seen) ||
       seen->number <= merge_rows_seen(&s->progress, seen->holder, row_prefix(seen), seen->origin))
     return DW_OK;
-  const struct merge_row loss = {.kind = ROW_LOSS, .number = write_view_lsn(v)};
-  const int rc = merge_rows_raise(&s->progress, &loss, changed);
-  if (rc || !may_have_slow_clock(m)) return rc;
-  const struct merge_row time = {.kind = ROW_LOSS_TIME, .number = least(merge_epoch_start_ms(v), merge_write_ms(v))};
-  return merge_rows_raise(&s->progress, &time, changed);
+  const struct merge_row time = {.kind = ROW_LOSS_TIME, .number = merge_write_ms(v)};
+  const int rc =
+      merge_rows_raise(&s->progress, &(struct merge_row){.kind = ROW_LOSS, .number = write_view_lsn(v)}, changed);
+  return rc ? rc : merge_rows_raise(&s->progress, &time, changed);
+}
+
+uint64_t recovery_corrected_loss_ms(dw_engine *e, const struct merge_state *s) {
+  const uint64_t others_ms = recovery_knows_other_cluster(s) ? merge_fastest_ms(e, env_mono_ms(engine_env(e))) : 0;
+  const uint64_t now_ms = greatest(env_wall_ms(engine_env(e)), others_ms);
+  const uint64_t loss_ms = merge_rows_number(&s->progress, ROW_LOSS_TIME);
+  return loss_ms > now_ms && loss_ms - now_ms > LINKED_CLOCK_MAX_OFFSET_MS ? now_ms : 0;
 }
 
 /* Returns the first LSN of the newest epoch that may have lost a write, or 0. The first attempt probably had the
  * retry's options or the defaults. A policy may have changed either. */
-static dw_lsn last_possible_loss(dw_engine *e, const struct recent_epochs *epochs, const struct block_need *need) {
+static dw_lsn last_possible_loss(dw_engine *e, const struct block_need *need, bool skips_last) {
+  const struct newest_epochs epochs = engine_newest_epochs(e, skips_last);
   const struct commit_defaults usual = live_commit_defaults(engine_live_options(e));
   const bool is_synced = need->durability == DW_DURABILITY_DISK && usual.durability == DW_DURABILITY_DISK;
   const bool is_copied = need->mode == DW_SYNC && usual.mode == DW_SYNC && !policies_in_use(e);
-  return greatest(epochs->gap, greatest(is_copied ? 0 : epochs->promotion, is_synced ? 0 : epochs->restart));
+  return greatest(epochs.gap, greatest(is_copied ? 0 : epochs.promotion, is_synced ? 0 : epochs.restart));
 }
 
-static bool lacks_confirmation(dw_engine *e, dw_lsn loss, struct slice prefix) {
-  return loss && recovery_find_unconfirmed(e, &merge_of(e)->state, loss - 1, prefix);
+static bool lacks_confirmation(dw_engine *e, dw_lsn loss, struct slice prefix, bool counts_pullers) {
+  const struct merge_state *s = &merge_of(e)->state;
+  return loss && (recovery_find_unconfirmed(e, s, loss - 1, prefix) ||
+                  (counts_pullers && pullers_lack_clearance(s, loss, prefix)));
 }
 
 static int await_others(dw_engine *e) {
@@ -58,22 +63,45 @@ static int refuse(dw_engine *e, bool is_behind) {
                           "tokens. Check the keys");
 }
 
-int recovery_check_token(struct write_view *v, uint64_t made_ms, const struct block_need *need, bool is_first_attempt) {
+/* Returns the last LSN of the earlier epoch that has marked the token, 0 if the history lacks that epoch, or UINT64_MAX
+ * if there is no such mark. */
+static dw_lsn end_of_marked_epoch(dw_engine *e, const struct merge_state *s, const dw_token *t) {
+  EACH_ROW(r, &s->progress, ROW_SEEN) {
+    if (r->origin.cluster == s->cluster && token_is_of_epoch(t, r->origin.id)) return engine_epoch_end(e, r->origin.id);
+  }
+  return UINT64_MAX;
+}
+
+/* Random bits can look like a mark, so that counts only while a retry can still arrive. */
+static bool precedes_loss(struct write_view *v, uint64_t made_ms, dw_lsn epoch_end) {
+  const struct merge_rows *progress = &merge_of(write_view_engine(v))->state.progress;
+  const uint64_t loss_ms = merge_rows_number(progress, ROW_LOSS_TIME);
+  return made_ms <= loss_ms || (epoch_end < merge_rows_number(progress, ROW_LOSS) &&
+                                made_ms <= loss_ms + write_view_options(v)->token_ms + TOKEN_AHEAD_MS);
+}
+
+/* A token without a mark is judged by its time. It can be a retry although it is newer than the epoch. A copy may have
+ * run beside its original, so every such token waits for a recovery. And the epoch may have begun on a slow clock, so
+ * the other clusters' clocks must agree, unless a promotion has continued the time of the former primary. */
+int recovery_check_token(struct write_view *v, const dw_token *t, const struct block_need *need,
+                         enum token_attempt attempt) {
   dw_engine *e = write_view_engine(v);
   const struct merge *m = merge_of(e);
   const struct merge_state *s = &m->state;
-  if (!s->any_linked) return DW_OK;
-  const uint64_t loss_ms = is_first_attempt ? 0 : merge_rows_number(&s->progress, ROW_LOSS_TIME);
-  const bool precedes_loss = made_ms <= loss_ms;
-  /* The stored time alone would keep refusing tokens after a fast clock has been corrected. */
-  const bool asks_others = precedes_loss || (!is_first_attempt && may_have_slow_clock(m));
-  if (made_ms > m->epoch_began_ms && !(asks_others && made_ms <= merge_epoch_start_ms(v))) return DW_OK;
-  const struct recent_epochs epochs = engine_recent_epochs(e, least(made_ms, m->epoch_began_ms));
-  if (precedes_loss || merge_rows_number(&s->progress, ROW_LOSS) > epochs.first_start)
-    return refuse(e, loss_ms > write_view_now_ms(v));
-  const bool waits = recovery_awaits_others(e, s, (struct slice){0}) ||
-                     lacks_confirmation(e, last_possible_loss(e, &epochs, need), (struct slice){0});
-  return waits ? await_others(e) : DW_OK;
+  const struct slice all_keys = {0};
+  const uint64_t now_ms = write_view_now_ms(v);
+  const uint64_t made_ms =
+      least(token_ms(t->bytes), attempt == ATTEMPT_REPEAT ? now_ms - TOKEN_MIN_KEEP_MS : UINT64_MAX);
+  if (!s->any_linked || (attempt == ATTEMPT_FIRST && made_ms > m->epoch_began_ms) || token_is_of_epoch(t, m->origin.id))
+    return DW_OK;
+  const dw_lsn epoch_end = end_of_marked_epoch(e, s, t);
+  if (precedes_loss(v, made_ms, epoch_end))
+    return refuse(e, merge_rows_number(&s->progress, ROW_LOSS_TIME) > now_ms + LINKED_CLOCK_MAX_OFFSET_MS);
+  const bool is_old = made_ms <= m->epoch_began_ms || epoch_end != UINT64_MAX || attempt == ATTEMPT_REPEAT;
+  const bool may_be_old = is_old || made_ms <= merge_fastest_ms(e, m->epoch_monotonic_ms);
+  if ((may_be_old || recovery_is_unfinished(s)) && recovery_awaits_others(e, s, all_keys)) return await_others(e);
+  const dw_lsn loss = may_be_old ? last_possible_loss(e, need, !is_old && m->has_heard_primary) : 0;
+  return lacks_confirmation(e, loss, all_keys, is_old) ? await_others(e) : DW_OK;
 }
 
 /* Stock must be exact, so no failover may lose the end of its reservation. For other counters, recovery_end_refunds
@@ -83,8 +111,7 @@ int recovery_check_reservation(struct write_view *v, const void *key, size_t kle
   const struct slice name = {key, klen};
   if (merge_rule_of(&merge_of(e)->state, name).kind == MERGE_BOUNDED) return write_view_require_failover_safety(v);
   if (!refunds || recovery_waits(merge_of(e), name)) return DW_OK; /* the refund itself reports a recovery */
-  const struct recent_epochs epochs = engine_recent_epochs(e, 0);
   const struct block_need safest = {.mode = DW_SYNC, .durability = DW_DURABILITY_DISK};
-  const dw_lsn loss = last_possible_loss(e, &epochs, &safest);
-  return loss > reserved && lacks_confirmation(e, loss, name) ? await_others(e) : DW_OK;
+  const dw_lsn loss = last_possible_loss(e, &safest, false);
+  return loss > reserved && lacks_confirmation(e, loss, name, true) ? await_others(e) : DW_OK;
 }

@@ -47,6 +47,16 @@ uint64_t linked_clock_earliest(const struct linked_clock *c, uint64_t monotonic_
   return earliest;
 }
 
+uint64_t linked_clock_latest(const struct linked_clock *c, uint64_t monotonic_ms) {
+  uint64_t latest = 0;
+  for (const struct source_clock *s = c->sources; s < c->sources + c->count; s++) {
+    /* A corrected clock can live on in the source's commit times, and a forgotten one in its shared time. */
+    const uint64_t ms = s->time.ms ? least(s->time.ms, s->time.own_ms) : s->time.own_ms;
+    if (ms) latest = greatest(latest, ms + monotonic_ms - s->monotonic_ms);
+  }
+  return latest;
+}
+
 uint64_t linked_clock_largest_offset(const struct linked_clock *c, uint64_t wall_ms, uint64_t silent_ms,
                                      uint64_t monotonic_ms) {
   uint64_t largest = 0;

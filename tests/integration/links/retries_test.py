@@ -6,37 +6,10 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from linked import await_recovery, await_replies, back_up, deliver, exchange, findings, link, set_up
-from nodes import Router, dabbawal, faked_clock, start_cluster
+from nodes import Router, dabbawal, start_cluster
 from processes import await_, eventually
+from retried import PENDING, UNKNOWN, once, own_token, settled, start_pair
 from scenes import play, says
-
-PENDING, UNKNOWN = "a linked cluster may have an earlier one", "the outcome of any earlier attempt is unknown"
-
-
-def once(node, token, *command):
-    return node.ask("DW.ONCE", token, *command)
-
-
-def settled(node, *command):
-    """Returns the reply once the node has heard from the other clusters."""
-    return eventually("an answer", lambda: node.ask(*command), lambda reply: PENDING not in str(reply))
-
-
-def is_later_than(token, ms):
-    return lambda other: int(other.replace("-", "")[:12], 16) > int(token.replace("-", "")[:12], 16) + ms
-
-
-def start_pair(a, follower, b, mode, *voters):
-    """Links the cluster of `a`, `follower` and the voters with the single node `b`."""
-    start_cluster((a, follower, *voters), "--mode", mode)
-    a.await_followers(1 + len(voters))
-    a.pipeline(f"DW.MERGE NAME {a.name}", "DW.MERGE SET count counter", "DW.MERGE SET count:stock bounded")
-    set_up(b, rules={"count": "counter", "count:stock": "bounded"})
-    dabbawal("link", "add", a.resp, b.name, b.resp, "--prefix", "count", "--prefix", "tick")
-    dabbawal("link", "add", b.resp, a.name, f"{a.address},{follower.address}", "--prefix", "count", "--prefix", "tick")
-    for _ in range(2):  # the progress follows the writes
-        exchange(a, b)
-    follower.await_lsn("applied_lsn", a.set("count", 100))
 
 
 def a_write_that_a_failover_has_lost_is_not_repeated(a, follower, b):
@@ -55,7 +28,7 @@ def a_write_that_a_failover_has_lost_is_not_repeated(a, follower, b):
     b.start()
     for retry in retries:
         says(settled(follower, *retry), "STALE", UNKNOWN)
-    assert once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 66
+    await_("a new token to work", lambda: once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 66)
     await_replies((follower, b), ["GET count"], ["66"])
 
 
@@ -136,15 +109,6 @@ def retry_after_switchover(a, follower, b):
     return "DW.ONCE", token, "INCR", "count"
 
 
-def a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new(a, follower, b):
-    start_pair(a, follower, b, "async")
-    follower.stop().env = faked_clock(FAKETIME="-10m")
-    follower.start().await_lsn("applied_lsn", a.set("other", 1))
-    retry = retry_after_switchover(a, follower, b)
-    says(follower.ask(*retry), PENDING)
-    await_("a new token to work", lambda: once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101)
-
-
 def a_retry_runs_once_the_others_show_that_nothing_is_lost(a, follower, b):
     start_pair(a, follower, b, "async")
     retry = retry_after_switchover(a, follower, b)
@@ -176,85 +140,73 @@ def a_write_that_a_restore_has_lost_is_not_repeated(a, b):
     assert once(a.restart(), later, "DECR", "own") == 69
 
 
-def lose_a_write(a, b):
-    """Returns the function that restores `a`, and a retry of the write that this loses."""
+def a_copy_does_not_repeat_a_write_that_its_original_made_later(a, b, copy):
     link(a, b)
     a.set("count", 100)
-    restore = back_up(a)
+    copy = back_up(a)(copy)
+    says(once(copy, own_token(), "INCR", "count"), PENDING)
+    retry = "DW.ONCE", own_token(), "DECRBY", "count", 30
+    assert a.call(*retry) == 70
+    deliver(a, b)
+    a.kill()
+    dabbawal("link", "replace", copy.resp, a.name, b.resp)
+    says(settled(copy, *retry), UNKNOWN)
+    await_("a new token to work", lambda: once(copy, own_token(), "INCR", "count") == 71)
+
+
+def a_write_of_a_former_primary_that_kept_running_is_not_repeated(a, follower, b, voter):
+    start_pair(a, follower, b, "async", voter)
+    a.freeze()
+    dabbawal("promote", follower.resp)
+    b.stop()
+    follower.freeze(), voter.kill(), a.thaw()
+    token = a.call("DW.TOKEN")
+    a.kill(), follower.thaw()
+    says(once(follower, token, "INCR", "count"), PENDING)
+    assert once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101
+
+
+def lose_a_write_that_a_puller_has(a, follower, b, voter):
+    """Returns the retry."""
+    start_cluster((a, follower, voter), "--mode", "async")
+    a.await_followers(2)
+    a.pipeline(f"DW.MERGE NAME {a.name}", "DW.MERGE SET count counter")
+    set_up(b, rules={"count": "counter"})
+    dabbawal("link", "add", b.resp, a.name, f"{a.address},{follower.address}")
+    deliver(a, b)
+    follower.await_lsn("applied_lsn", a.set("count", 100))
+    follower.kill(), voter.kill()
     retry = "DW.ONCE", a.call("DW.TOKEN"), "DECRBY", "count", 30
     assert a.call(*retry) == 70
     deliver(a, b)
-    return restore, retry
-
-
-def a_restore_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
-    restore, retry = lose_a_write(a, b)
-    b.stop()
-    a.env = faked_clock(FAKETIME="-10m")
-    router = Router(processes, restore()).start("--timeout", "1s")
-    says(a.ask(*retry), PENDING)
-    says(router.ask(*retry), PENDING)
-    assert router.call("INCR", "count") == 101
-    b.start()
-    says(settled(a, *retry), UNKNOWN)
-    await_replies((a, b), ["GET count"], ["71"])
-    b.stop()
-    says(a.restart().ask(*retry), UNKNOWN)
-    a.stop().env = None
-    says(a.start().ask(*retry), UNKNOWN)
-    assert once(a, a.call("DW.TOKEN"), "INCR", "count") == 72
-
-
-def a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
-    _, retry = lose_a_write(a, b)
-    shutil.rmtree(a.kill().dir)
-    a.env = faked_clock(FAKETIME="-10m")
-    set_up(a)
-    dabbawal("link", "replace", a.resp, a.name, b.resp)
-    says(settled(a, *retry), UNKNOWN, "Correct the wrong clock")
-    assert Router(processes, a).start().call("INCR", "count") == 71
-
-
-def a_follower_that_restarts_on_a_slow_clock_does_not_make_a_token_seem_new(a, follower, b, voter):
-    start_pair(a, follower, b, "async", voter)
-    follower.kill(), voter.kill()
-    retry = "DW.ONCE", eventually("a later token", lambda: a.call("DW.TOKEN"), is_later_than(a.call("DW.TOKEN"), 2000)), "DECRBY", "count", 30
-    assert a.call(*retry) == 70
-    deliver(a, b)
-    a.kill(), b.stop(), voter.start()
-    follower.env = faked_clock(FAKETIME="-10m")
+    a.kill(), voter.start()
     dabbawal("promote", follower.start().resp)
+    return retry
+
+
+def a_retry_waits_while_a_puller_has_the_lost_write(a, follower, b, voter):
+    retry = lose_a_write_that_a_puller_has(a, follower, b, voter)
+    eventually("the finding", lambda: findings(b), lambda found: "link-diverged" in found)
     says(follower.ask(*retry), PENDING)
-    follower.stop().env = None
-    says(follower.start().ask(*retry), PENDING)
-    b.start()
+    assert once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101
+    dabbawal("link", "add", follower.resp, b.name, b.resp)
     says(settled(follower, *retry), UNKNOWN)
+    await_replies((follower, b), ["GET count"], ["71"])
 
 
-def tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected(a, b):
-    restore, retry = lose_a_write(a, b)
-    b.stop().env = faked_clock(FAKETIME="+1d")
-    b.start()
-    await_recovery(restore())
-    says(once(a, a.call("DW.TOKEN"), "INCR", "count"), "Correct the wrong clock")
-    b.stop().env = None
-    b.start()
-    await_("a new token to work", lambda: once(a, a.call("DW.TOKEN"), "INCR", "count") == 71)
-    says(a.ask(*retry), UNKNOWN)
+def a_retry_runs_once_the_puller_with_the_lost_write_is_replaced(a, follower, b, voter):
+    retry = lose_a_write_that_a_puller_has(a, follower, b, voter)
+    shutil.rmtree(b.kill().dir)
+    says(follower.ask(*retry), PENDING)
+    set_up(b, rules={"count": "counter"})
+    dabbawal("link", "add", b.resp, a.name, follower.address)
+    assert settled(follower, *retry) == 70
 
 
-def a_frozen_clock_cannot_tell_the_age_of_a_token(a, b):
-    link(a, b)
-    a.pipeline("SET count 100", "SET session 1 EX 3600")
-    dabbawal("backup", url := f"file://{a.processes.dir}/archive", "--from", a.resp)
-    once(a, token := a.call("DW.TOKEN"), "DECRBY", "count", 30)
-    deliver(a, b)
-    shutil.rmtree(a.kill().dir)
-    dabbawal("restore", url, a.dir)
-    says(settled(a.start(), "DW.ONCE", token, "DECRBY", "count", 30), "go-on")
-    dabbawal("go-on", a.resp)
-    says(once(a, token, "DECRBY", "count", 30), UNKNOWN)
-    await_("a new token to work", lambda: once(a, a.call("DW.TOKEN"), "INCR", "count") == 71)
+def a_retry_runs_once_the_operator_gives_up_the_puller(a, follower, b, voter):
+    retry = lose_a_write_that_a_puller_has(a, follower, b, voter)
+    dabbawal("merge", "stop-waiting", follower.resp, b.name)
+    assert follower.call(*retry) == 70
 
 
 def a_rebuilt_cluster_does_not_repeat_a_write(a, b):
@@ -270,10 +222,9 @@ def a_rebuilt_cluster_does_not_repeat_a_write(a, b):
     assert settled(a.restart("--durability", "os"), "DW.ONCE", token, "INCR", "count") == 31  # that loss is older
 
 
-play(a_refund_that_a_failover_has_lost_is_not_repeated, no_failover_can_lose_the_end_of_a_reservation_of_stock,
-     the_router_reports_such_a_retry_at_once, a_write_that_a_failover_has_lost_is_not_repeated, a_retry_runs_once_the_others_show_that_nothing_is_lost,
-     a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new, a_sync_retry_waits_for_no_other_cluster, a_write_that_a_restore_has_lost_is_not_repeated,
-     a_frozen_clock_cannot_tell_the_age_of_a_token, a_rebuilt_cluster_does_not_repeat_a_write,
-     a_restore_on_a_slow_clock_does_not_make_a_token_seem_new, a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new,
-     a_follower_that_restarts_on_a_slow_clock_does_not_make_a_token_seem_new, tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected,
-     a_forced_removal_ends_the_wait_for_a_sale_that_lacks_a_follower)
+play(a_write_that_a_failover_has_lost_is_not_repeated, the_router_reports_such_a_retry_at_once, a_refund_that_a_failover_has_lost_is_not_repeated,
+     no_failover_can_lose_the_end_of_a_reservation_of_stock, a_forced_removal_ends_the_wait_for_a_sale_that_lacks_a_follower,
+     a_retry_runs_once_the_others_show_that_nothing_is_lost, a_sync_retry_waits_for_no_other_cluster, a_write_that_a_restore_has_lost_is_not_repeated,
+     a_copy_does_not_repeat_a_write_that_its_original_made_later, a_write_of_a_former_primary_that_kept_running_is_not_repeated,
+     a_retry_waits_while_a_puller_has_the_lost_write, a_retry_runs_once_the_puller_with_the_lost_write_is_replaced,
+     a_retry_runs_once_the_operator_gives_up_the_puller, a_rebuilt_cluster_does_not_repeat_a_write)

@@ -14,9 +14,10 @@
 #include "wal/base/minmax.h"
 
 #define LINKS_FIRST_SEED 70000000u
-#define LINKS_TYPES_SEED 140000000u /* from here on, clients use lists, sorted sets and more TTLs */
-#define LINKS_LIVES_SEED 145000000u /* from here on, clusters are also rebuilt, copied and unlinked */
-#define LINKS_SEEDS 10000000u       /* from each of the first two */
+#define LINKS_TYPES_SEED 140000000u   /* from here on, clients use lists, sorted sets and more TTLs */
+#define LINKS_LIVES_SEED 145000000u   /* from here on, clusters are also rebuilt, copied and unlinked */
+#define LINKS_RETRIES_SEED 149000000u /* from here on, clients also repeat increments with their tokens */
+#define LINKS_SEEDS 10000000u         /* from each of the first two */
 
 #define CLUSTERS 3u
 #define MAX_LINKS 17u /* with those of a twin */
@@ -77,6 +78,7 @@ struct model_write {
   uint64_t deadline_ms;
   uint64_t earliest_ms, latest_ms; /* the bounds of its hybrid time */
   write_set past;                  /* the writes that its cluster had when it made this one */
+  write_set repeats;               /* the earlier attempts of its request */
   bool is_undoable;                /* an expiry that a concurrent SET_TTL undoes */
   bool logged;                     /* as a conflict, in any cluster */
   bool promised;                   /* an acknowledged sale, which only a restore may lose */
@@ -88,6 +90,9 @@ struct request {
   unsigned cluster, n;
   struct change changes[MAX_CHANGES];
   struct model_write *sales[MAX_CHANGES];
+  bool has_token;
+  dw_token token;
+  write_set attempts; /* with a token, it has one change; these are the writes that this has made */
 };
 
 /* The writes that a cluster must have after one of its commits. */
@@ -214,12 +219,16 @@ static inline bool links_change_lives(const struct linked_world *w) {
   return w->seed >= LINKS_LIVES_SEED;
 }
 
+static inline bool links_retry(const struct linked_world *w) {
+  return w->seed >= LINKS_RETRIES_SEED;
+}
+
 static inline bool links_have_all_types(const struct linked_world *w) {
   return w->seed >= LINKS_TYPES_SEED && (!links_change_lives(w) || w->seed % 4 < 2);
 }
 
 static inline bool links_send_time(const struct linked_world *w) {
-  return w->seed % 2 == 0 || links_change_rules(w);
+  return w->seed % 2 == 0 || links_change_rules(w) || links_retry(w);
 }
 
 #define EACH_CLUSTER(c, w) for (struct cluster * (c) = (w)->clusters; (c) < (w)->clusters + CLUSTERS; (c)++)
@@ -279,6 +288,7 @@ void links_primary_stops(struct cluster *);
 void clients_make_items(struct linked_world *);
 void clients_set_up(struct cluster *);
 void clients_write(struct cluster *);
+void clients_retry(struct cluster *);
 void clients_write_item(struct cluster *, unsigned item);
 void clients_set_rule(struct cluster *, bool differs);
 void clients_move_home(struct cluster *);

@@ -209,6 +209,8 @@ static int check_conflict(void *cluster, const dw_conflict *conflict) {
   concurrent |= (w->lost_tails || w->collected_early || !c->writes) && w->items[i].is_list;
   /* A source that has started again lacks the entries of retired origins, which would show what was overwritten. */
   concurrent |= !c->writes && (w->clusters[1].was_unlinked || w->clusters[1].was_replaced);
+  /* So can the snapshots with which a twin catches up. */
+  concurrent |= c == &w->twin && conflict->has_field;
   if (!concurrent)
     links_violation(w, c, "an overwrite is not a conflict",
                     "the value %lld of %s%.1s is logged, but no write is concurrent with it", (long long)number,

@@ -2,12 +2,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/collections/list.h"
 #include "engine/collections/zset.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/write_trigger.h"
 #include "engine/expiry/ttl.h"
 #include "engine/merge/state.h"
+#include "engine/txn/token_mark.h"
 #include "tests/sim/links/sim_links.h"
 
 #define MAX_VALUE_BYTES 4096u
@@ -213,24 +215,47 @@ static void answered(void *request, int rc, dw_lsn lsn) {
     if (q->sales[i]) q->sales[i]->promised = true, q->w->stats->linked_sales++;
 }
 
-static void submit(struct cluster *c, const struct change *changes, unsigned n) {
+static void attempt(struct cluster *c, struct request *q) {
   static const char filler[MAX_VALUE_BYTES * 4];
   struct linked_world *w = c->w;
-  if (w->requests_n == MAX_REQUESTS) return;
-  const uint32_t number = w->requests_n++;
-  struct request *q = &w->requests[number];
+  const uint32_t number = (uint32_t)(q - w->requests);
   dw_batch *b = dw_batch_create();
-  *q = (struct request){.w = w, .cluster = c->index, .n = n};
-  memcpy(q->changes, changes, n * sizeof *changes);
   MUST(c, dw_batch_put(b, REQUEST_KEY, strlen(REQUEST_KEY), &number, sizeof number));
   MUST(c, dw_batch_put(b, "filler", 6, filler, w->filler_bytes));
-  const bool decides = needs_decide(w, changes);
-  for (unsigned i = 0; !decides && i < n; i++) MUST(c, add_to_batch(w, &changes[i], b));
+  if (q->has_token) MUST(c, dw_batch_token(b, &q->token));
+  const bool decides = needs_decide(w, q->changes);
+  for (unsigned i = 0; !decides && i < q->n; i++) MUST(c, add_to_batch(w, &q->changes[i], b));
   const int rc = decides ? conditional_write_async(cluster_engine(c), NULL, b, &(struct conditional_write){decide, q},
                                                    true, answered, q)
                          : dw_write_try(cluster_engine(c), NULL, b, answered, q);
   if (rc) answered(q, rc, 0);
   dw_batch_destroy(b);
+}
+
+/* Does what dw_prepared_make_id does, without random bits. Cluster time can be ahead, so a token without a mark has the
+ * true time. */
+static void make_token(struct cluster *c, struct request *q) {
+  struct linked_world *w = c->w;
+  const bool has_mark = rng_percent(&w->r_work, 50);
+  put_big_endian(q->token.bytes, has_mark ? cluster_time_for_id_ms(cluster_engine(c)) : (FIRST_WALL_NS + w->now) / MS,
+                 6);
+  put_big_endian(q->token.bytes + 6, 0x700080 | w->requests_n << 8, 3);
+  if (has_mark) token_mark_epoch(&q->token, engine_epoch_hash_upto(cluster_engine(c), 0));
+}
+
+static bool takes_token(const struct linked_world *w, const struct request *q) {
+  return links_retry(w) && w->linked && q->n == 1 && q->changes->kind == INCREMENT && !needs_decide(w, q->changes);
+}
+
+static void submit(struct cluster *c, const struct change *changes, unsigned n) {
+  struct linked_world *w = c->w;
+  if (w->requests_n == MAX_REQUESTS) return;
+  struct request *q = &w->requests[w->requests_n++];
+  *q = (struct request){.w = w, .cluster = c->index, .n = n};
+  memcpy(q->changes, changes, n * sizeof *changes);
+  q->has_token = c != &w->twin && takes_token(w, q);
+  if (q->has_token) make_token(c, q);
+  attempt(c, q);
 }
 
 static struct change draw_change(struct linked_world *w, unsigned index) {
@@ -284,6 +309,20 @@ void clients_write(struct cluster *c) {
     if (may_write(c, item) && fits(w, &x, changes, n)) changes[n++] = x;
   }
   if (n && cluster_engine(c)) submit(c, changes, n);
+}
+
+/* Repeats one of the last requests that have made a write in a cluster with this name. */
+void clients_retry(struct cluster *c) {
+  struct linked_world *w = c->w;
+  uint64_t skipped = rng_below(&w->r_work, 3);
+  if (w->twin.w && w->twin.index != c->index) return; /* it cannot wait for a twin that pulls from it unnoticed */
+  for (unsigned i = w->requests_n; cluster_engine(c) && i--;) {
+    struct request *q = &w->requests[i];
+    if (q->cluster != c->index || !q->has_token || !q->attempts || skipped--) continue;
+    q->sales[0] = NULL; /* that write may be lost, and the answer can come before the model reads the new one */
+    if (may_write(c, q->changes->item)) attempt(c, q);
+    return;
+  }
 }
 
 void clients_write_item(struct cluster *c, unsigned item) {

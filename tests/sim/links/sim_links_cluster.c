@@ -66,6 +66,13 @@ static void close_engine(struct machine *m, enum stop how) {
   if (how == POWER_CUT) disk_power_cut(m->disk);
 }
 
+/* One cluster's machines may come back with a slow clock. */
+static void maybe_slow_down(struct cluster *c) {
+  struct linked_world *w = c->w;
+  if (links_retry(w) && c->index == w->seed / 3 % CLUSTERS && rng_percent(&w->r_fault, 50))
+    c->clock_offset_ns -= 20 * (int64_t)SEC;
+}
+
 static void discard(struct machine *m) {
   close_engine(m, CRASH);
   if (m->disk) disk_destroy(m->disk);
@@ -263,6 +270,7 @@ void cluster_stop(struct cluster *c, enum stop how) {
   for (unsigned i = 0; how == CLEAN_STOP && i < 100 && cluster_step(c); i++) continue;
   links_primary_stops(c);
   close_engine(c->primary, how);
+  maybe_slow_down(c);
 }
 
 void cluster_start(struct cluster *c) {

@@ -197,6 +197,9 @@ static void read_request(struct cluster *c, const struct contents *in, uint64_t 
                                                                 .deadline_ms = in->items[i].deadline_ms,
                                                                 .earliest_ms = time_ms});
       if (w->items[i].rule == MERGE_BOUNDED && x->number < 0) in->request->sales[n] = made;
+      if (!in->request->has_token) continue;
+      made->repeats = in->request->attempts;
+      in->request->attempts |= WRITE_BIT(w, i, made);
     }
   }
 }
@@ -270,6 +273,15 @@ static void read_merge(struct cluster *c, const struct contents *in) {
   }
 }
 
+static void check_retries(struct cluster *c) {
+  struct linked_world *w = c->w;
+  for (unsigned i = 0; links_retry(w) && !w->sales_were_abandoned && !w->late_join && i < ITEMS; i++)
+    EACH_WRITE(x, w, i, c->head->has[i])
+  if (x->repeats & c->head->has[i])
+    links_violation(w, c, "a retry is applied once", "write %td of %s repeats another", x - w->writes[i],
+                    w->items[i].key);
+}
+
 static void read_commit(struct cluster *c, const struct block_header *block, const struct wal_commit *commit) {
   struct linked_world *w = c->w;
   struct contents in = {0};
@@ -290,6 +302,7 @@ static void read_commit(struct cluster *c, const struct block_header *block, con
     read_request(c, &in, block->wall_ns / MS);
   else
     read_background_write(c, &in, block->wall_ns / MS);
+  check_retries(c);
   for (unsigned i = 0; w->trace && i < ITEMS; i++)
     if (in.items[i].record || in.ttl_records >> i & 1) c->unprinted |= 1u << i;
 }

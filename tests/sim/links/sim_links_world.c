@@ -103,6 +103,7 @@ static void draw_plan(struct linked_world *w) {
     w->clusters[i] =
         (struct cluster){.w = w, .index = i, .name = {(char)('A' + i)}, .has_follower = rng_percent(r, 60)};
     w->clusters[i].clock_offset_ns = ((int64_t)PICK(r, 0, 3, 5, 5, 5, 9) - 5) * 3600 * (int64_t)SEC;
+    if (links_retry(w)) w->clusters[i].clock_offset_ns = 0; /* no token may be dated in the future */
     w->clusters[i].most_offset_ns = w->clusters[i].clock_offset_ns;
   }
   draw_links(w);
@@ -197,6 +198,8 @@ void links_work(struct linked_world *w, unsigned steps, bool faults) {
     EACH_CLUSTER(c, w)
     for (unsigned n = 0; n < 3 && rng_ppm(&w->r_work, n ? 300000 : w->write_ppm); n++) clients_write(c);
     if (w->twin.w && rng_percent(&w->r_work, 15)) clients_write(&w->twin);
+    EACH_CLUSTER(c, w)
+    if (links_retry(w) && rng_percent(&w->r_work, 20)) clients_retry(c);
     if (faults && rng_ppm(&w->r_fault, w->fault_ppm)) inject_fault(w);
     step(w, w->collect_ppm);
   }
@@ -282,6 +285,8 @@ uint64_t links_run(uint64_t seed, bool trace, struct sim_stats *stats) {
     isolate(&w->clusters[rng_below(&w->r_fault, CLUSTERS)], rng_between(&w->r_fault, 1, 10) * SEC);
   else
     links_settle(w);
+  EACH_CLUSTER(c, w)
+  if (links_retry(w)) cluster_secure(c);   /* a cluster cannot wait for one that it has never heard of */
   for (unsigned i = 0; i < 4 * ITEMS; i++) /* some lists begin large */
     if (w->items[i % ITEMS].is_list) clients_write_item(&w->clusters[1], i % ITEMS);
   w->may_rebuild = links_change_lives(w) && seed % 3 == 0 && !w->late_join;

@@ -201,9 +201,12 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
   const bool exec = cmd_is(&inner, 0, "exec");
   dw_token id;
-  /* A router appends one byte to its own token in a first attempt. */
-  const bool is_first_attempt = c->routed && cmd->argl[1] == sizeof id.bytes + 1;
-  if (!parse_uuid(cmd->argv[1], cmd->argl[1] - is_first_attempt, &id) || !token_valid(&id))
+  /* A router appends F or R to its own token. */
+  const bool has_attempt = c->routed && cmd->argl[1] == sizeof id.bytes + 1;
+  const enum token_attempt attempt = !has_attempt                           ? ATTEMPT_UNKNOWN
+                                     : cmd->argv[1][sizeof id.bytes] == 'F' ? ATTEMPT_FIRST
+                                                                            : ATTEMPT_REPEAT;
+  if (!parse_uuid(cmd->argv[1], cmd->argl[1] - has_attempt, &id) || !token_valid(&id))
     return refuse(c, cmd, "the idempotency token must be a version 7 UUID, as text or as 16 bytes");
   if (c->txn.open && !exec)
     return refuse(
@@ -220,8 +223,7 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   }
   forget_retry(t, &id);
   /* Recording a token is a write, and a transaction of a user who may not write has nothing to repeat. */
-  if (!exec || auth_has_permissions(c, PERM_WRITE))
-    t->current = (struct write_token){FROM_DW_ONCE, id, is_first_attempt};
+  if (!exec || auth_has_permissions(c, PERM_WRITE)) t->current = (struct write_token){FROM_DW_ONCE, id, attempt};
   return resp_run_inner(c, &inner, spec);
 }
 

@@ -25,7 +25,7 @@ enum token_source { NO_TOKEN, FROM_DW_TOKEN, FROM_DW_ONCE };
 struct write_token {
   enum token_source source;
   dw_token id;
-  bool is_first_attempt; /* a router has made the token, and knows that no earlier attempt has taken effect */
+  enum token_attempt attempt; /* known only if a router has made the token */
 };
 
 /* Part of a connection, used by its loop only. All zero at the start. */

@@ -14,7 +14,6 @@
 #include <stdlib.h>
 
 #include "engine/admission/admission.h"
-#include "engine/conditional/write_trigger.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 #include "replication/server/resp/blocking/blocking.h"
@@ -212,7 +211,7 @@ int token_run_job(const struct write_token *t, struct job *j, struct key_command
   struct plan_result result;
   struct buf extra = {0};
   bool repeats;
-  if (t->is_first_attempt) write_view_mark_first_attempt(e->log);
+  write_view_set_attempt(e->log, t->attempt);
   int rc = token_check(e->log, &t->id, &result, &extra, &repeats);
   if (rc == DW_OK && repeats) rc = check_same_command(t, &extra, fingerprint);
   if (rc == DW_OK) rc = repeats ? repeat(j, e, &result, &extra) : first_try(t, j, e, fingerprint, &extra);
