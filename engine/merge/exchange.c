@@ -330,7 +330,7 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   merge_visible(&m->record, &rule, &before);
   merge_visible(&m->joined, &rule, &after);
   if (rule.kind == MERGE_BOUNDED) write_trigger_wake(v); /* a sale may be waiting for this stock */
-  int rc = recovery_end_refunds(m, v, out, k);
+  int rc = recovery_note_returned_write(m, v, out, k);
   if (rc == DW_OK) rc = merge_key_apply_rule(m, v, out, k);
   if (rc == DW_OK && (is_ttl_record(k, rule) ? m->joined.extended : !merge_visible_equal(&before, &after)))
     rc = merge_rule_has_elements(rule.kind)      ? show_element(m, v, out, k, rule, &after)

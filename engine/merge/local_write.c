@@ -239,7 +239,7 @@ static int apply_change(struct local *l, const struct wal_commit *commit, const 
 }
 
 /* A confirmation leaves the counter as it is. But if a restore loses it, the returning record must show that, or the
- * reservation is refunded (recovery_end_refunds). */
+ * reservation is refunded (recovery_note_returned_write). */
 static int note_confirmation(struct local *l, const struct wal_op *op) {
   struct merge_key k = {0};
   if (!confirms_linked_reservation(&l->m->state, op, &k.key)) return DW_OK;

@@ -42,7 +42,7 @@ enum merge_row_kind {
   /* `holder` has sent the write of `origin` at the LSN `number`, but not its progress. Unless that was its current
    * origin, `rule.cluster` is its incarnation, which may have the write without any progress for it. */
   ROW_RECEIVED = 'R',
-  ROW_LOSS = 'o',      /* at the LSN `number`, this cluster last heard of more writes that it had lost (recovery/) */
+  ROW_LOSS = 'o',      /* this cluster last heard of more writes that it had lost in the epoch of the LSN `number` */
   ROW_LOSS_TIME = 'O', /* `number` is the shared time of that moment */
   ROW_CLEARED = 'C', /* `holder` only pulls `prefix`, and had no lost writes in the epoch whose first LSN is `number` */
   ROW_CONFIRMED_TIME = 'v',  /* `number` is a time that has passed on a puller's clock too (shared_time.c) */

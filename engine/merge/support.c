@@ -88,14 +88,17 @@ static int add_name(struct buf *list, const char *name) {
 }
 
 static int list_awaited(dw_engine *e, const struct merge_state *s, struct buf *list) {
+  const dw_lsn loss = recovery_last_possible_loss(e);
   struct merge_rows listed = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < s->progress.count; i++) {
     const struct merge_row *r = &s->progress.at[i];
     bool is_new = false;
     const bool is_own_puller = r->kind == ROW_PULLED && r->origin.cluster == s->cluster;
-    if (!r->holder || !(is_own_puller ? puller_is_awaited(s, r, row_prefix(r)) : recovery_waits_for(e, s, r) != 0))
-      continue;
+    const bool is_awaited =
+        is_own_puller ? puller_is_awaited(s, r, row_prefix(r)) || puller_lacks_clearance(s, r, loss, row_prefix(r))
+                      : recovery_waits_for(e, s, r) != 0;
+    if (!r->holder || !is_awaited) continue;
     rc = merge_rows_raise(&listed, &(struct merge_row){.holder = r->holder}, &is_new);
     if (rc == DW_OK && is_new) rc = add_name(list, r->name[0] ? r->name : merge_cluster_name(s, r->holder).text);
   }
@@ -243,9 +246,11 @@ enum merge_puller_state merge_note_puller(dw_engine *e, const struct merge_filte
       const enum merge_puller_state of_prefix = puller_judge(e, &s, &hello->rows, has_lost_writes, &row);
       if (of_prefix > state) state = of_prefix;
       rc = add_if_new(e, &s, &row, news);
-      row.kind = ROW_CLEARED, row.origin = (struct merge_origin){0};
-      row.number = has_lost_writes ? 0 : engine_newest_epochs(e, false).restart;
-      if (rc == DW_OK && row.number) rc = add_if_new(e, &s, &row, news);
+      const dw_lsn restart = engine_newest_epochs(e, false).restart;
+      if (rc || !puller_lacks_clearance(&s, &row, restart, row_prefix(&row))) continue;
+      if (state == MERGE_PULLER_NOTED) state = MERGE_PULLER_PENDING; /* until the row is stored */
+      row.kind = ROW_CLEARED, row.origin = (struct merge_origin){0}, row.number = restart;
+      if (!has_lost_writes) rc = add_if_new(e, &s, &row, news);
     }
   }
   merge_state_free(&s);

@@ -20,7 +20,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
 from cache import cache_directory, program_fingerprint  # noqa: E402
 
-SEEDS_PER_WORLD = 5_000_000  # each range of this size selects one kind of simulated world
+SEEDS_PER_WORLD = 1_000_000  # each range of this size selects one kind of simulated world
 SEARCH_PER_MUTANT = 200  # attempts to replace a stale pin; counts rather than seconds, so that load changes no result
 SEARCH_PER_RUN = 2000
 SEARCH_TO_REPIN = 5000

@@ -67,22 +67,14 @@ bool puller_is_awaited(const struct merge_state *s, const struct merge_row *pull
          may_have_lost_writes(s, pulled, narrower_prefix(pulled, prefix)) && !recovery_has_given_up(s, pulled->holder);
 }
 
-static bool is_cleared(const struct merge_state *s, uint64_t puller, struct slice keys, dw_lsn lsn) {
+bool puller_lacks_clearance(const struct merge_state *s, const struct merge_row *pulled, dw_lsn lsn,
+                            struct slice prefix) {
+  const struct slice keys = narrower_prefix(pulled, prefix);
   EACH_ROW(r, &s->progress, ROW_CLEARED) {
-    if (r->holder == puller && r->number >= lsn && slice_begins(keys, row_prefix(r))) return true;
+    if (r->holder == pulled->holder && r->number >= lsn && slice_begins(keys, row_prefix(r))) return false;
   }
-  return false;
-}
-
-bool pullers_lack_clearance(const struct merge_state *s, dw_lsn lsn, struct slice prefix) {
-  EACH_ROW(r, &s->progress, ROW_PULLED) {
-    const struct slice keys = narrower_prefix(r, prefix);
-    if (r->origin.cluster == s->cluster && prefixes_overlap(prefix, row_prefix(r)) &&
-        puller_only_pulls(s, r->holder, keys) && !recovery_has_given_up(s, r->holder) &&
-        !is_cleared(s, r->holder, keys, lsn))
-      return true;
-  }
-  return false;
+  return lsn && pulled->origin.cluster == s->cluster && prefixes_overlap(prefix, row_prefix(pulled)) &&
+         puller_only_pulls(s, pulled->holder, keys);
 }
 
 /* ---- adding rows ----------------------------------------------------------------------------------- */
@@ -171,6 +163,9 @@ int merge_decide_stop_waiting(void *name, struct write_view *v, dw_batch *out) {
   if (is_one_way)
     rc = merge_rows_add(&s->progress,
                         &(struct merge_row){.kind = ROW_GIVEN_UP, .holder = holder, .origin = own_incarnation(s)});
+  const struct merge_row cleared = {
+      .kind = ROW_CLEARED, .holder = holder, .number = engine_newest_epochs(m->engine, false).restart};
+  if (rc == DW_OK && is_one_way) rc = merge_rows_raise(&s->progress, &cleared, &(bool){false});
   merge_tasks_rescan(m->engine);
   return rc ? rc : merge_save_progress(m, out);
 }

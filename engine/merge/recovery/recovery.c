@@ -168,11 +168,11 @@ static bool brings_lost_write(const struct merge *m, struct slice key) {
   return false;
 }
 
-int recovery_end_refunds(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+static int end_refunds(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
   struct value_head head = {0};
   struct buf value = {0};
   const bool recovers = recovery_is_unfinished(&m->state);
-  if (k->has_field || k->database || !brings_lost_write(m, k->key)) return DW_OK;
+  if (k->has_field || k->database) return DW_OK;
   if (!recovers && merge_rule_of(&m->state, k->key).kind == MERGE_BOUNDED)
     return DW_OK; /* recovery_check_reservation */
   int rc = keyspace_get(&(struct keyspace){.log = v}, NS_USER, k->key, &head, &value);
@@ -189,6 +189,16 @@ int recovery_end_refunds(struct merge *m, struct write_view *v, dw_batch *out, c
   }
   buf_free(&value);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* No progress may ever name the write, if it was passed on and then lost by the cluster in between too. */
+int recovery_note_returned_write(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+  bool changed = false;
+  if (!brings_lost_write(m, k->key)) return DW_OK;
+  int rc = recovery_record_loss(m, v, &changed);
+  if (changed) m->trigger->loaded = false;
+  if (rc == DW_OK && changed) rc = merge_save_progress(m, out);
+  return rc ? rc : end_refunds(m, v, out, k);
 }
 
 bool recovery_may_refund(struct write_view *v, const void *key, size_t klen, dw_lsn reserved) {

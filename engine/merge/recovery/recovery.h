@@ -45,9 +45,11 @@ bool recovery_has_given_up(const struct merge_state *, uint64_t cluster); /* see
  * does so for one ROW_PULLED, unless the operator has given those writes up. */
 bool pullers_may_have_lost_writes(const struct merge_state *, struct slice key);
 bool puller_is_awaited(const struct merge_state *, const struct merge_row *, struct slice prefix);
-/* Returns true unless each cluster that only pulls has connected without lost writes since an epoch began at the LSN.
- */
-bool pullers_lack_clearance(const struct merge_state *, dw_lsn, struct slice prefix);
+/* Returns true if the cluster of this row only pulls keys of the prefix from this one, and has not connected without
+ * lost writes since an epoch began at the LSN. dw_merge_stop_waiting also clears it. */
+bool puller_lacks_clearance(const struct merge_state *, const struct merge_row *, dw_lsn, struct slice prefix);
+/* Returns the first LSN of the newest epoch that may have lost a write with the default options, or 0. */
+dw_lsn recovery_last_possible_loss(dw_engine *);
 /* Returns false for this cluster, and for one that links back, is forgotten or has unlinked the key. */
 bool puller_only_pulls(const struct merge_state *, uint64_t cluster, struct slice key);
 /* Returns true while the pullers that an earlier release has recorded may still lack their rows. */
@@ -64,15 +66,16 @@ bool puller_needs_first_row(const struct merge_state *, struct merge_row *);
 bool recovery_waits(const struct merge *, struct slice key);
 /* Returns DW_CONFLICT in that case. `action` completes "it cannot" in the message. */
 int recovery_check(const struct merge *, struct slice key, const char *action);
-/* Call it before `joined` replaces the loaded record. If that brings back a lost write, the write may have been a
- * refund or a confirmation. So the key's open reservations then lose theirs. */
-int recovery_end_refunds(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
+/* Call it before `joined` replaces the loaded record. If that brings back a lost write, it records the loss. The write
+ * may have been a refund or a confirmation, so the key's open reservations then lose their refunds. */
+int recovery_note_returned_write(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 /* The trigger's `may_refund`. A snapshot does not show which counters the lost writes of a retired origin changed. */
 bool recovery_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
 /* retries.c. The first two are for the trigger. Call the third before adding another cluster's ROW_SEEN. */
 int recovery_check_token(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt);
 int recovery_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
 int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
+int recovery_record_loss(struct merge *, struct write_view *, bool *changed); /* the caller saves the progress */
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes
  * that in the progress, until it has caught up. The second takes any cluster's progress. It can also return true for
  * another key, because only 11 bits of a hash remain of the erased name. */

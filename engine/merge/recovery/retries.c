@@ -10,21 +10,33 @@
 #include "engine/txn/token_mark.h"
 #include "wal/base/service/clock.h"
 
+int recovery_record_loss(struct merge *m, struct write_view *v, bool *changed) {
+  const dw_lsn epoch_start = greatest(engine_newest_epochs(m->engine, false).restart, (dw_lsn)1);
+  const struct merge_row lsn = {.kind = ROW_LOSS, .number = epoch_start};
+  const struct merge_row time = {.kind = ROW_LOSS_TIME, .number = merge_write_ms(v)};
+  const int rc = merge_rows_raise(&m->state.progress, &lsn, changed);
+  return rc ? rc : merge_rows_raise(&m->state.progress, &time, changed);
+}
+
 int recovery_note_loss(struct merge *m, struct write_view *v, const struct merge_row *seen, bool *changed) {
-  struct merge_state *s = &m->state;
+  const struct merge_state *s = &m->state;
   if (!merge_is_lost_write(m->engine, s, seen->origin, seen->number) || !merge_lacks(s, seen) ||
       seen->number <= merge_rows_seen(&s->progress, seen->holder, row_prefix(seen), seen->origin))
     return DW_OK;
-  const struct merge_row time = {.kind = ROW_LOSS_TIME, .number = merge_write_ms(v)};
-  const int rc =
-      merge_rows_raise(&s->progress, &(struct merge_row){.kind = ROW_LOSS, .number = write_view_lsn(v)}, changed);
-  return rc ? rc : merge_rows_raise(&s->progress, &time, changed);
+  return recovery_record_loss(m, v, changed);
+}
+
+/* An earlier release has stored a loss without its time. That counts as the future, until the upkeep corrects it. */
+static uint64_t loss_time(const struct merge_state *s) {
+  const uint64_t ms = merge_rows_number(&s->progress, ROW_LOSS_TIME);
+  return ms || !merge_rows_number(&s->progress, ROW_LOSS) ? ms : UINT64_MAX;
 }
 
 uint64_t recovery_corrected_loss_ms(dw_engine *e, const struct merge_state *s) {
-  const uint64_t others_ms = recovery_knows_other_cluster(s) ? merge_fastest_ms(e, env_mono_ms(engine_env(e))) : 0;
-  const uint64_t now_ms = greatest(env_wall_ms(engine_env(e)), others_ms);
-  const uint64_t loss_ms = merge_rows_number(&s->progress, ROW_LOSS_TIME);
+  const uint64_t loss_ms = loss_time(s);
+  const bool asks_others = loss_ms != UINT64_MAX && recovery_knows_other_cluster(s);
+  const uint64_t now_ms =
+      greatest(env_wall_ms(engine_env(e)), asks_others ? merge_fastest_ms(e, env_mono_ms(engine_env(e))) : 0);
   return loss_ms > now_ms && loss_ms - now_ms > LINKED_CLOCK_MAX_OFFSET_MS ? now_ms : 0;
 }
 
@@ -38,10 +50,16 @@ static dw_lsn last_possible_loss(dw_engine *e, const struct block_need *need, bo
   return greatest(epochs.gap, greatest(is_copied ? 0 : epochs.promotion, is_synced ? 0 : epochs.restart));
 }
 
+dw_lsn recovery_last_possible_loss(dw_engine *e) {
+  return last_possible_loss(e, &(struct block_need){.mode = DW_SYNC, .durability = DW_DURABILITY_DISK}, false);
+}
+
 static bool lacks_confirmation(dw_engine *e, dw_lsn loss, struct slice prefix, bool counts_pullers) {
   const struct merge_state *s = &merge_of(e)->state;
-  return loss && (recovery_find_unconfirmed(e, s, loss - 1, prefix) ||
-                  (counts_pullers && pullers_lack_clearance(s, loss, prefix)));
+  EACH_ROW(r, &s->progress, ROW_PULLED) {
+    if (counts_pullers && puller_lacks_clearance(s, r, loss, prefix)) return true;
+  }
+  return loss && recovery_find_unconfirmed(e, s, loss - 1, prefix);
 }
 
 static int await_others(dw_engine *e) {
@@ -74,10 +92,16 @@ static dw_lsn end_of_marked_epoch(dw_engine *e, const struct merge_state *s, con
 
 /* Random bits can look like a mark, so that counts only while a retry can still arrive. */
 static bool precedes_loss(struct write_view *v, uint64_t made_ms, dw_lsn epoch_end) {
-  const struct merge_rows *progress = &merge_of(write_view_engine(v))->state.progress;
-  const uint64_t loss_ms = merge_rows_number(progress, ROW_LOSS_TIME);
-  return made_ms <= loss_ms || (epoch_end < merge_rows_number(progress, ROW_LOSS) &&
+  const struct merge_state *s = &merge_of(write_view_engine(v))->state;
+  const uint64_t loss_ms = loss_time(s);
+  return made_ms <= loss_ms || (epoch_end < merge_rows_number(&s->progress, ROW_LOSS) &&
                                 made_ms <= loss_ms + write_view_options(v)->token_ms + TOKEN_AHEAD_MS);
+}
+
+/* The token has the cluster's time, which may be ahead of all clocks. */
+static uint64_t earliest_first_attempt(struct write_view *v, const dw_token *t) {
+  const uint64_t wall_ms = env_wall_ms(engine_env(write_view_engine(v)));
+  return least(token_ms(t->bytes), wall_ms - least(wall_ms, (uint64_t)TOKEN_MIN_KEEP_MS));
 }
 
 /* A token without a mark is judged by its time. It can be a retry although it is newer than the epoch. A copy may have
@@ -89,29 +113,27 @@ int recovery_check_token(struct write_view *v, const dw_token *t, const struct b
   const struct merge *m = merge_of(e);
   const struct merge_state *s = &m->state;
   const struct slice all_keys = {0};
-  const uint64_t now_ms = write_view_now_ms(v);
-  const uint64_t made_ms =
-      least(token_ms(t->bytes), attempt == ATTEMPT_REPEAT ? now_ms - TOKEN_MIN_KEEP_MS : UINT64_MAX);
+  const uint64_t made_ms = attempt == ATTEMPT_REPEAT ? earliest_first_attempt(v, t) : token_ms(t->bytes);
   if (!s->any_linked || (attempt == ATTEMPT_FIRST && made_ms > m->epoch_began_ms) || token_is_of_epoch(t, m->origin.id))
     return DW_OK;
   const dw_lsn epoch_end = end_of_marked_epoch(e, s, t);
   if (precedes_loss(v, made_ms, epoch_end))
-    return refuse(e, merge_rows_number(&s->progress, ROW_LOSS_TIME) > now_ms + LINKED_CLOCK_MAX_OFFSET_MS);
+    return refuse(e, loss_time(s) > write_view_now_ms(v) + LINKED_CLOCK_MAX_OFFSET_MS);
   const bool is_old = made_ms <= m->epoch_began_ms || epoch_end != UINT64_MAX || attempt == ATTEMPT_REPEAT;
   const bool may_be_old = is_old || made_ms <= merge_fastest_ms(e, m->epoch_monotonic_ms);
   if ((may_be_old || recovery_is_unfinished(s)) && recovery_awaits_others(e, s, all_keys)) return await_others(e);
-  const dw_lsn loss = may_be_old ? last_possible_loss(e, need, !is_old && m->has_heard_primary) : 0;
+  const bool checks_loss = is_old || (may_be_old && s->pulls); /* without links, it would never hear a clock */
+  const dw_lsn loss = checks_loss ? last_possible_loss(e, need, !is_old && m->has_heard_primary) : 0;
   return lacks_confirmation(e, loss, all_keys, is_old) ? await_others(e) : DW_OK;
 }
 
-/* Stock must be exact, so no failover may lose the end of its reservation. For other counters, recovery_end_refunds
- * cancels the refund once a lost write has returned. */
+/* Stock must be exact, so no failover may lose the end of its reservation. For other counters,
+ * recovery_note_returned_write cancels the refund once a lost write has returned. */
 int recovery_check_reservation(struct write_view *v, const void *key, size_t klen, dw_lsn reserved, bool refunds) {
   dw_engine *e = write_view_engine(v);
   const struct slice name = {key, klen};
   if (merge_rule_of(&merge_of(e)->state, name).kind == MERGE_BOUNDED) return write_view_require_failover_safety(v);
   if (!refunds || recovery_waits(merge_of(e), name)) return DW_OK; /* the refund itself reports a recovery */
-  const struct block_need safest = {.mode = DW_SYNC, .durability = DW_DURABILITY_DISK};
-  const dw_lsn loss = last_possible_loss(e, &safest, false);
+  const dw_lsn loss = recovery_last_possible_loss(e);
   return loss > reserved && lacks_confirmation(e, loss, name, true) ? await_others(e) : DW_OK;
 }

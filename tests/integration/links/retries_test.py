@@ -5,7 +5,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import await_recovery, await_replies, back_up, deliver, exchange, findings, link, set_up
+from linked import await_recovery, await_replies, back_up, deliver, exchange, findings, link, merge_status, set_up
 from nodes import Router, dabbawal, start_cluster
 from processes import await_, eventually
 from retried import PENDING, UNKNOWN, once, own_token, settled, start_pair
@@ -207,6 +207,36 @@ def a_retry_runs_once_the_operator_gives_up_the_puller(a, follower, b, voter):
     retry = lose_a_write_that_a_puller_has(a, follower, b, voter)
     dabbawal("merge", "stop-waiting", follower.resp, b.name)
     assert follower.call(*retry) == 70
+    dabbawal("follow", voter.resp, follower.peer)
+    follower.await_followers(1)
+    token = follower.call("DW.TOKEN")
+    dabbawal("switchover", follower.resp, voter.resp)
+    says(once(voter, token, "INCR", "count"), PENDING)  # that held for one failover
+    assert merge_status(voter)["awaited"] == b.name
+
+
+def a_write_that_returns_without_any_progress_is_not_repeated(hub, a, b):
+    link(hub, a, b)
+    hub.set("count", 100)
+    exchange(hub, a), exchange(hub, b)
+    restores = back_up(a), back_up(hub)
+    retry = "DW.ONCE", a.call("DW.TOKEN"), "DECRBY", "count", 30
+    assert a.call(*retry) == 70
+    await_("the write to arrive", lambda: b.call("GET", "count") == "70")
+    b.kill(), a.kill()
+    for restore in restores:
+        restore()
+    b.start()
+    says(settled(a, *retry), UNKNOWN)
+
+
+def new_tokens_work_after_the_link_back_is_removed(a, follower, b):
+    start_pair(a, follower, b, "async")
+    dabbawal("link", "remove", a.resp, b.name)
+    dabbawal("switchover", a.resp, follower.resp)
+    await_("a new token to work", lambda: once(follower, own_token(), "INCR", "count") == 101)
+    follower.restart()
+    await_("a new token to work", lambda: once(follower, own_token(), "INCR", "count") == 102)
 
 
 def a_rebuilt_cluster_does_not_repeat_a_write(a, b):
@@ -227,4 +257,5 @@ play(a_write_that_a_failover_has_lost_is_not_repeated, the_router_reports_such_a
      a_retry_runs_once_the_others_show_that_nothing_is_lost, a_sync_retry_waits_for_no_other_cluster, a_write_that_a_restore_has_lost_is_not_repeated,
      a_copy_does_not_repeat_a_write_that_its_original_made_later, a_write_of_a_former_primary_that_kept_running_is_not_repeated,
      a_retry_waits_while_a_puller_has_the_lost_write, a_retry_runs_once_the_puller_with_the_lost_write_is_replaced,
-     a_retry_runs_once_the_operator_gives_up_the_puller, a_rebuilt_cluster_does_not_repeat_a_write)
+     a_retry_runs_once_the_operator_gives_up_the_puller, a_rebuilt_cluster_does_not_repeat_a_write,
+     a_write_that_returns_without_any_progress_is_not_repeated, new_tokens_work_after_the_link_back_is_removed)

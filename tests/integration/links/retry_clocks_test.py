@@ -35,6 +35,7 @@ def a_restore_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
     b.start()
     says(settled(a, *retry), UNKNOWN)
     await_replies((a, b), ["GET count"], ["72"])
+    await_recovery(a)
     b.stop()
     says(a.restart().ask(*retry), UNKNOWN)
     a.stop().env = None

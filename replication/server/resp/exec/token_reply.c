@@ -227,7 +227,9 @@ int token_record_use(const struct write_token *t, uint64_t fingerprint, bool res
   int rc = token_check(v, &t->id, &result, &extra, &used);
   if (rc == DW_OK && used && (reserves || t->source == FROM_DW_ONCE)) rc = check_same_command(t, &extra, fingerprint);
   if (rc == DW_OK && !used) rc = begin_extra(&extra, STRICT, fingerprint);
+  write_view_set_attempt(v, t->attempt);
   if (rc == DW_OK && !used) rc = token_record_write(v, &t->id, &result, &extra, out);
+  write_view_set_attempt(v, ATTEMPT_UNKNOWN); /* a reservation's id is the client's own */
   if (rc == DW_OK && dw_batch_count(out))
     write_view_mark_retry(v, 0); /* the command or the token is new: there is a commit */
   buf_free(&extra);
