@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/collections/records.h"
 #include "engine/core/access.h"
 #include "engine/merge/recovery/recovery.h"
 #include "engine/merge/rules/stock.h"
@@ -399,6 +400,18 @@ static bool has_dropped_ttl(struct merge *m, const struct merge_key *k, const st
          !merge_record_has_expired(&m->record) && merge_record_covered(&m->record, held, &seen);
 }
 
+/* Returns true if a snapshot gives a TTL to a collection that this cluster has created without knowing it. Another
+ * cluster may have dropped that TTL with the emptied collection, and no link would send it there again. */
+static bool adopts_ttl(struct merge *m, struct write_view *v, const struct merge_key *k, struct merge_rule rule) {
+  struct value_head head;
+  struct buf value = {0};
+  if (!is_ttl_record(k, rule) || m->stored.len || !m->joined.deadline_ms || merge_record_has_expired(&m->joined))
+    return false;
+  const int rc = keyspace_get(&(struct keyspace){.log = v}, database_ns(k->database), k->key, &head, &value);
+  buf_free(&value);
+  return rc != DW_NOT_FOUND;
+}
+
 int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
                    const struct merge_filter *source, merge_check_fn check, void *arg) {
   struct merge *m;
@@ -435,7 +448,7 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   if (rc == DW_OK && merge_rule_fits(rule, &k)) rc = ttl_witness_log(ours.shown.exists ? &ours : &theirs, m, v, out);
   if (rc == DW_OK && check && (changed || cancelled) && (rc = check(arg, m, &k, &cancelled)) == DW_NOT_FOUND)
     return discard_joined(m, out);
-  if (rc == DW_OK && cancelled) rc = pass_on(m, v);
+  if (rc == DW_OK && (cancelled || (source && adopts_ttl(m, v, &k, rule)))) rc = pass_on(m, v);
   if (rc == DW_OK && cancelled && source) rc = name_dropped(m, &k, source);
   if (rc || !(changed || cancelled)) return rc;
   const struct merge_entry *fold = merge_new_lost_fold(&m->record, &m->incoming, &m->joined, &rule, is_retired, &own);

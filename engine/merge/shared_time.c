@@ -93,7 +93,8 @@ uint64_t merge_expiry_ms(dw_engine *e, const struct merge_state *s, uint64_t wal
   const uint64_t of_sources = linked_clock_earliest(&m->linked_clock, monotonic_ms);
   const uint64_t of_pullers = pullers_ms(m, s, monotonic_ms);
   pthread_mutex_unlock(&m->clock_mu);
-  if (s->pulls && (s->recovery.is_catching_up || !has_heard_source)) return 0;
+  if (s->pulls && !has_heard_source) return 0;
+  if (s->recovery.is_catching_up && (s->pulls || recovery_knows_other_cluster(s))) return 0;
   const uint64_t slowest_ms = least(least(of_sources, of_pullers), wall_ms);
   return wall_ms - slowest_ms > LINKED_CLOCK_MAX_OFFSET_MS ? slowest_ms : wall_ms;
 }

@@ -33,9 +33,21 @@ bool merge_has_left(const struct merge_rows *progress, uint64_t cluster, struct 
   return latest % 2;
 }
 
+/* A restore has undone this cluster's unlinking. The others would ignore its progress for good. */
+static int revoke_leaving(struct merge_state *s, struct merge_row row, bool *changed) {
+  if (row.number % 2 == 0 || merge_has_left(&s->progress, s->cluster, row_prefix(&row))) return DW_OK;
+  EACH_ROW(r, &s->progress, ROW_LEFT) {
+    if (r->holder == s->cluster && r->number >= row.number && prefixes_overlap(row_prefix(r), row_prefix(&row)))
+      return DW_OK;
+  }
+  row.number++;
+  return merge_rows_raise(&s->progress, &row, changed);
+}
+
 int merge_learn_left(struct merge_state *s, const struct merge_row *row, bool *changed) {
   bool is_new = false;
-  if (row->holder == s->cluster || row->holder <= EVERY_CLUSTER) return DW_OK;
+  if (row->holder == s->cluster) return revoke_leaving(s, *row, changed);
+  if (row->holder <= EVERY_CLUSTER) return DW_OK;
   const int rc = merge_rows_raise(&s->progress, row, &is_new);
   *changed |= is_new;
   if (!is_new || row->number % 2 == 0) return rc;

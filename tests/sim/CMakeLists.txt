@@ -77,6 +77,11 @@ dw_sim_test(links_types 140000001 ${type_seeds})
 dw_sim_test(links_lives 145000001 ${rule_seeds})
 # From 149000000 on, clients also repeat increments with their tokens.
 dw_sim_test(links_retries 149000001 ${type_seeds})
+# A twin's link is removed before a key expires. A rebuilt cluster adds to a set whose TTL another one has dropped.
+dw_sim_test(links_twin_without_link 149001220 1)
+dw_sim_test(links_dropped_ttl 149002149 1)
+# A restore undoes an unlinking that the other clusters have heard of.
+dw_sim_test(links_restored_link 149003552 1)
 # In these two, one cluster keeps a tombstone that the others have dropped.
 dw_sim_test(links_preferred_tombstone 70000994 1)
 dw_sim_test(links_resolved_tombstone 70004033 1)

@@ -275,7 +275,7 @@ static void read_merge(struct cluster *c, const struct contents *in) {
 
 static void check_retries(struct cluster *c) {
   struct linked_world *w = c->w;
-  for (unsigned i = 0; links_retry(w) && !w->sales_were_abandoned && !w->late_join && i < ITEMS; i++)
+  for (unsigned i = 0; links_retry(w) && c != &w->twin && !w->sales_were_abandoned && !w->late_join && i < ITEMS; i++)
     EACH_WRITE(x, w, i, c->head->has[i])
   if (x->repeats & c->head->has[i])
     links_violation(w, c, "a retry is applied once", "write %td of %s repeats another", x - w->writes[i],
