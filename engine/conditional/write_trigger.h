@@ -42,7 +42,8 @@ struct trigger_ops {
   int (*check_waiting)(struct write_view *, const void *key, size_t klen);
   int (*check_increment)(struct write_view *, const void *key, size_t klen, bool is_fraction);
   bool (*may_refund)(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
-  int (*check_token)(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt);
+  int (*check_token)(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt,
+                     bool has_key);
   int (*check_reservation)(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
   /* Returns DW_CONFLICT if the sweep must leave this expired key for a later write. */
   int (*check_expiry)(struct write_view *, uint8_t ns, const void *key, size_t klen);
@@ -84,8 +85,11 @@ int write_view_check_waiting(struct write_view *, const void *key, size_t klen);
 
 /* In the leader, for an idempotency token without a record, once `out` has the write's operations. Fails if the module
  * may bring back an earlier attempt without its record: with DW_TIMEOUT while it does not know yet, and otherwise with
- * DW_STALE or DW_UNSUPPORTED. It never fails for a write that changes only keys without the trigger. */
+ * DW_STALE or DW_UNSUPPORTED. A write that changes only keys that never had the trigger is exempt. */
 int write_view_check_token(struct write_view *, const dw_token *);
+/* The same before the write is decided. `changes_key` says whether an earlier attempt may have changed a key with the
+ * trigger. */
+int write_view_check_token_early(struct write_view *, const dw_token *, bool changes_key);
 /* In the leader, before a reservation of the counter ends. It returns DW_TIMEOUT while the module may bring back an
  * earlier end, and has the effect and the errors of write_view_require_failover_safety if that must not happen. */
 int write_view_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);

@@ -72,7 +72,8 @@ int recovery_note_returned_write(struct merge *, struct write_view *, dw_batch *
 /* The trigger's `may_refund`. A snapshot does not show which counters the lost writes of a retired origin changed. */
 bool recovery_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
 /* retries.c. The first two are for the trigger. Call the third before adding another cluster's ROW_SEEN. */
-int recovery_check_token(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt);
+int recovery_check_token(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt,
+                         bool has_key);
 int recovery_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
 int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
 int recovery_record_loss(struct merge *, struct write_view *, bool *changed); /* the caller saves the progress */

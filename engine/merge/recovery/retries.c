@@ -64,8 +64,9 @@ static bool lacks_confirmation(dw_engine *e, dw_lsn loss, struct slice prefix, b
 
 static int await_others(dw_engine *e) {
   merge_tasks_request_mark(e);
-  return dw_fail(DW_TIMEOUT, "this attempt did nothing, but a linked cluster may have an earlier one that this cluster "
-                             "has lost. Try again with the same token or id; see `dabbawal link list`");
+  return dw_fail(DW_TIMEOUT,
+                 "this attempt did nothing, but a linked cluster may have an earlier one that this cluster "
+                 "has lost. Try again with the same token or id; see `dabbawal link list` and `dabbawal merge status`");
 }
 
 static int refuse(dw_engine *e, bool is_behind) {
@@ -94,8 +95,9 @@ static dw_lsn end_of_marked_epoch(dw_engine *e, const struct merge_state *s, con
 static bool precedes_loss(struct write_view *v, uint64_t made_ms, dw_lsn epoch_end) {
   const struct merge_state *s = &merge_of(write_view_engine(v))->state;
   const uint64_t loss_ms = loss_time(s);
-  return made_ms <= loss_ms || (epoch_end < merge_rows_number(&s->progress, ROW_LOSS) &&
-                                made_ms <= loss_ms + write_view_options(v)->token_ms + TOKEN_AHEAD_MS);
+  if (epoch_end == UINT64_MAX) return made_ms <= loss_ms;
+  const uint64_t retry_ms = write_view_options(v)->token_ms + TOKEN_AHEAD_MS;
+  return epoch_end < merge_rows_number(&s->progress, ROW_LOSS) && made_ms - least(made_ms, retry_ms) <= loss_ms;
 }
 
 /* The token has the cluster's time, which may be ahead of all clocks. */
@@ -108,17 +110,19 @@ static uint64_t earliest_first_attempt(struct write_view *v, const dw_token *t) 
  * run beside its original, so every such token waits for a recovery. And the epoch may have begun on a slow clock, so
  * the other clusters' clocks must agree, unless a promotion has continued the time of the former primary. */
 int recovery_check_token(struct write_view *v, const dw_token *t, const struct block_need *need,
-                         enum token_attempt attempt) {
+                         enum token_attempt attempt, bool has_key) {
   dw_engine *e = write_view_engine(v);
   const struct merge *m = merge_of(e);
   const struct merge_state *s = &m->state;
   const struct slice all_keys = {0};
   const uint64_t made_ms = attempt == ATTEMPT_REPEAT ? earliest_first_attempt(v, t) : token_ms(t->bytes);
-  if (!s->any_linked || (attempt == ATTEMPT_FIRST && made_ms > m->epoch_began_ms) || token_is_of_epoch(t, m->origin.id))
-    return DW_OK;
+  if ((attempt == ATTEMPT_FIRST && made_ms > m->epoch_began_ms) || token_is_of_epoch(t, m->origin.id)) return DW_OK;
+  const bool is_linked = has_key && s->any_linked;
+  if (!is_linked && !merge_has_ever_left(&s->progress, s->cluster, all_keys)) return DW_OK; /* returned writes stay */
   const dw_lsn epoch_end = end_of_marked_epoch(e, s, t);
   if (precedes_loss(v, made_ms, epoch_end))
     return refuse(e, loss_time(s) > write_view_now_ms(v) + LINKED_CLOCK_MAX_OFFSET_MS);
+  if (!is_linked) return DW_OK;
   const bool is_old = made_ms <= m->epoch_began_ms || epoch_end != UINT64_MAX || attempt == ATTEMPT_REPEAT;
   const bool may_be_old = is_old || made_ms <= merge_fastest_ms(e, m->epoch_monotonic_ms);
   if ((may_be_old || recovery_is_unfinished(s)) && recovery_awaits_others(e, s, all_keys)) return await_others(e);

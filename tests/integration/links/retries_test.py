@@ -1,14 +1,15 @@
 """Tests retries of writes that a linked cluster has lost.   usage: retries_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import os
 import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import await_recovery, await_replies, back_up, deliver, exchange, findings, link, merge_status, set_up
+from linked import await_recovery, await_replies, await_support, back_up, deliver, exchange, findings, link, merge_status, set_up
 from nodes import Router, dabbawal, start_cluster
 from processes import await_, eventually
-from retried import PENDING, UNKNOWN, once, own_token, settled, start_pair
+from retried import PENDING, UNKNOWN, lose_a_write, once, own_token, settled, start_pair
 from scenes import play, says
 
 
@@ -230,6 +231,38 @@ def a_write_that_returns_without_any_progress_is_not_repeated(hub, a, b):
     says(settled(a, *retry), UNKNOWN)
 
 
+def a_retry_that_would_write_nothing_or_other_keys_is_refused_too(a, b):
+    set_up(a, b)
+    for puller, source in (a, b), (b, a):
+        dabbawal("link", "add", puller.resp, source.name, source.resp, "--prefix", "own", "--prefix", "tick")
+    await_support(a, b)
+    exchange(a, b)
+    a.pipeline("RPUSH own:jobs 1 2 3", "RPUSH unlinked:jobs 4")
+    restore = back_up(a)
+    script = "return redis.call('LPOP', 'own:jobs') or redis.call('LPOP', 'unlinked:jobs')"
+    commands = ("BLPOP", "own:jobs", 0.01), ("BLPOP", "own:jobs", "unlinked:jobs", 1), ("LPOP", "own:jobs")
+    if os.environ.get("DW_LUA") != "OFF":
+        commands = *commands[:2], ("EVAL", script, 0)
+    retries = [("DW.ONCE", a.call("DW.TOKEN"), *command) for command in commands]
+    unlinked = "DW.ONCE", a.call("DW.TOKEN"), "BLPOP", "unlinked:empty", "unlinked:jobs", 1
+    a.pipeline(*retries)
+    deliver(a, b)
+    await_recovery(restore())
+    for retry in retries:
+        says(a.ask(*retry), UNKNOWN)
+    assert a.call(*unlinked) == ["unlinked:jobs", "4"]
+
+
+def unlinking_does_not_let_a_retry_through(a, b):
+    restore, retry = lose_a_write(a, b, lambda: a.call("DW.TOKEN"))
+    await_recovery(restore())
+    dabbawal("link", "remove", a.resp, b.name)
+    dabbawal("link", "remove", b.resp, a.name)
+    dabbawal("merge", "unlink", a.resp, "", "--force")
+    says(a.ask(*retry), UNKNOWN)
+    assert once(a, a.call("DW.TOKEN"), "INCR", "count") == 71
+
+
 def new_tokens_work_after_the_link_back_is_removed(a, follower, b):
     start_pair(a, follower, b, "async")
     dabbawal("link", "remove", a.resp, b.name)
@@ -258,4 +291,5 @@ play(a_write_that_a_failover_has_lost_is_not_repeated, the_router_reports_such_a
      a_copy_does_not_repeat_a_write_that_its_original_made_later, a_write_of_a_former_primary_that_kept_running_is_not_repeated,
      a_retry_waits_while_a_puller_has_the_lost_write, a_retry_runs_once_the_puller_with_the_lost_write_is_replaced,
      a_retry_runs_once_the_operator_gives_up_the_puller, a_rebuilt_cluster_does_not_repeat_a_write,
-     a_write_that_returns_without_any_progress_is_not_repeated, new_tokens_work_after_the_link_back_is_removed)
+     a_write_that_returns_without_any_progress_is_not_repeated, new_tokens_work_after_the_link_back_is_removed,
+     a_retry_that_would_write_nothing_or_other_keys_is_refused_too, unlinking_does_not_let_a_retry_through)

@@ -50,6 +50,9 @@ def a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new(a, b):
     set_up(a)
     dabbawal("link", "replace", a.resp, a.name, b.resp)
     says(settled(a, *retry), UNKNOWN, "Correct the wrong clock")
+    await_recovery(a)
+    token = a.call("DW.TOKEN")
+    assert once(a.restart(), token, "INCR", "count") == 71
 
 
 def a_token_from_a_fast_clock_does_not_seem_new(a, b):

@@ -14,9 +14,11 @@
 #include <stdlib.h>
 
 #include "engine/admission/admission.h"
+#include "engine/conditional/write_trigger.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 #include "replication/server/resp/blocking/blocking.h"
+#include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/script_cache.h"
 #include "replication/server/resp/exec/token.h"
@@ -177,6 +179,25 @@ static int record_long_reply(const struct write_token *t, struct key_command *e,
                  bytes, TOKEN_LONG_REPLY_BYTES, DW_MAX_BATCH_BYTES);
 }
 
+/* An earlier attempt may have changed any key that the job names, and a script need not name its keys. */
+static bool may_have_changed_linked_key(const struct job *j, struct write_view *v) {
+  for (uint32_t k = 0; k < j->count; k++) {
+    const struct cmd cmd = cmd_unwrap(job_command(j, k), resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]]));
+    const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
+    if (spec->flags & CMD_SCRIPT) return true;
+    const struct key_range keys = command_keys(&cmd, spec, subcommand_of(&cmd, spec));
+    for (size_t i = keys.first; i < keys.end; i = key_next(keys, i))
+      if (write_view_has_trigger(v, cmd.argv[i], cmd.argl[i])) return true;
+  }
+  return false;
+}
+
+/* If a link has returned the earlier attempt, this one may wait, fail a WATCH or write other keys, and so hide it. */
+static int check_lost_attempt(const struct write_token *t, const struct job *j, struct write_view *v) {
+  const int rc = write_view_check_token_early(v, &t->id, true);
+  return rc && !may_have_changed_linked_key(j, v) ? write_view_check_token_early(v, &t->id, false) : rc;
+}
+
 static int first_try(const struct write_token *t, struct job *j, struct key_command *e, uint64_t fingerprint,
                      struct buf *extra) {
   const enum resp_proto proto = e->proto;
@@ -213,7 +234,7 @@ int token_run_job(const struct write_token *t, struct job *j, struct key_command
   bool repeats;
   write_view_set_attempt(e->log, t->attempt);
   int rc = token_check(e->log, &t->id, &result, &extra, &repeats);
-  if (rc == DW_OK && repeats) rc = check_same_command(t, &extra, fingerprint);
+  if (rc == DW_OK) rc = repeats ? check_same_command(t, &extra, fingerprint) : check_lost_attempt(t, j, e->log);
   if (rc == DW_OK) rc = repeats ? repeat(j, e, &result, &extra) : first_try(t, j, e, fingerprint, &extra);
   buf_free(&extra);
   return rc;
