@@ -322,6 +322,21 @@ START_TEST(a_stable_conflict_with_a_delete_is_sent_again_once) {
 }
 END_TEST
 
+START_TEST(a_lost_write_is_not_listed_while_a_puller_may_have_earlier_ones) {
+  const uint64_t own = 10, other = 20, puller = 30, incarnation = 7;
+  const struct merge_origin current = {own, 1};
+  struct merge_row rows[] = {{.kind = ROW_SEEN, .holder = other},
+                             {.kind = ROW_SEEN, .holder = other, .origin = current, .number = 9},
+                             {.kind = ROW_SEEN, .holder = own, .origin = current, .number = 9},
+                             {.kind = ROW_PULLED, .holder = puller, .origin = {own, 0}}};
+  const struct merge_state state = {.progress = {rows, 4, 4}, .cluster = own, .recovery.incarnation = incarnation};
+  const struct stability at = {.state = &state, .current = current, .key = {(const uint8_t *)"k", 1}};
+  ck_assert(!stability_is_confirmed(&at, at.key, 9));
+  rows[3].origin.id = incarnation; /* the puller has shown that it has no lost writes */
+  ck_assert(stability_is_confirmed(&at, at.key, 9));
+}
+END_TEST
+
 START_TEST(folding_keeps_records_small_and_yields_to_a_concurrent_delete) {
   begin(_i ? MERGE_BOUNDED : MERGE_COUNTER);
   for (unsigned round = 0; round < 20; round++) {
@@ -625,6 +640,7 @@ int main(void) {
   tcase_add_loop_test(t, a_ttl_replaces_a_dropped_setting_with_a_later_time, 0, 2);
   tcase_add_test(t, a_dropped_tombstone_that_returns_with_a_new_write_is_reported);
   tcase_add_test(t, a_stable_conflict_with_a_delete_is_sent_again_once);
+  tcase_add_test(t, a_lost_write_is_not_listed_while_a_puller_may_have_earlier_ones);
   tcase_add_loop_test(t, folding_keeps_records_small_and_yields_to_a_concurrent_delete, 0, 2);
   tcase_add_test(t, of_two_concurrent_folds_that_differ_the_loser_is_a_conflict);
   tcase_add_test(t, a_fold_is_a_conflict_only_for_a_write_that_lacks_its_steps);
