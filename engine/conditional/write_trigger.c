@@ -125,11 +125,13 @@ int write_view_check_token(struct write_view *v, const dw_token *token) {
   const int rc = t->in_use ? write_view_batch(v, &own.data, &own.n) : DW_OK;
   if (rc || !t->in_use) return rc;
   const struct triggering_write w = describe(own, v->out, &v->e->conditional_writes->increments);
-  return t->ops->check_token(v, token, &v->request->need, v->attempt, !(own.n || v->out->ops) || touches(v->e, &w));
+  const bool has_unknown_keys = !own.n && !v->out->ops && !v->has_checked_token;
+  return t->ops->check_token(v, token, &v->request->need, v->attempt, has_unknown_keys || touches(v->e, &w));
 }
 
 int write_view_check_token_early(struct write_view *v, const dw_token *token, bool changes_key) {
   const struct write_trigger *t = engine_write_trigger(v->e);
+  v->has_checked_token = true;
   return t->in_use ? t->ops->check_token(v, token, &v->request->need, v->attempt, changes_key) : DW_OK;
 }
 

@@ -409,7 +409,7 @@ static bool adopts_ttl(struct merge *m, struct write_view *v, const struct merge
     return false;
   const int rc = keyspace_get(&(struct keyspace){.log = v}, database_ns(k->database), k->key, &head, &value);
   buf_free(&value);
-  return rc != DW_NOT_FOUND;
+  return rc != DW_NOT_FOUND; /* after an error, sending the record again does no harm */
 }
 
 int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,

@@ -37,7 +37,7 @@ bool merge_has_left(const struct merge_rows *progress, uint64_t cluster, struct 
 static int revoke_leaving(struct merge_state *s, struct merge_row row, bool *changed) {
   if (row.number % 2 == 0 || merge_has_left(&s->progress, s->cluster, row_prefix(&row))) return DW_OK;
   EACH_ROW(r, &s->progress, ROW_LEFT) {
-    if (r->holder == s->cluster && r->number >= row.number && prefixes_overlap(row_prefix(r), row_prefix(&row)))
+    if (r->holder == s->cluster && r->number >= row.number && slice_begins(row_prefix(&row), row_prefix(r)))
       return DW_OK;
   }
   row.number++;

@@ -118,7 +118,8 @@ int recovery_check_token(struct write_view *v, const dw_token *t, const struct b
   const uint64_t made_ms = attempt == ATTEMPT_REPEAT ? earliest_first_attempt(v, t) : token_ms(t->bytes);
   if ((attempt == ATTEMPT_FIRST && made_ms > m->epoch_began_ms) || token_is_of_epoch(t, m->origin.id)) return DW_OK;
   const bool is_linked = has_key && s->any_linked;
-  if (!is_linked && !merge_has_ever_left(&s->progress, s->cluster, all_keys)) return DW_OK; /* returned writes stay */
+  /* Unlinking keeps the writes that links have returned. */
+  if (!is_linked && !merge_has_ever_left(&s->progress, s->cluster, all_keys)) return DW_OK;
   const dw_lsn epoch_end = end_of_marked_epoch(e, s, t);
   if (precedes_loss(v, made_ms, epoch_end))
     return refuse(e, loss_time(s) > write_view_now_ms(v) + LINKED_CLOCK_MAX_OFFSET_MS);

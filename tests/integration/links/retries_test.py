@@ -245,12 +245,14 @@ def a_retry_that_would_write_nothing_or_other_keys_is_refused_too(a, b):
         commands = *commands[:2], ("EVAL", script, 0)
     retries = [("DW.ONCE", a.call("DW.TOKEN"), *command) for command in commands]
     unlinked = "DW.ONCE", a.call("DW.TOKEN"), "BLPOP", "unlinked:empty", "unlinked:jobs", 1
+    idle = "DW.ONCE", a.call("DW.TOKEN"), "LPOP", "unlinked:empty"
     a.pipeline(*retries)
     deliver(a, b)
     await_recovery(restore())
     for retry in retries:
         says(a.ask(*retry), UNKNOWN)
     assert a.call(*unlinked) == ["unlinked:jobs", "4"]
+    assert a.call(*idle) is None
 
 
 def unlinking_does_not_let_a_retry_through(a, b):
