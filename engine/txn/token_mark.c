@@ -6,8 +6,8 @@
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 
-#define EPOCH_MARK_AT                                                                                                  \
-  12u /* the three bytes before it are left out, because a transaction's id has its own mark there */
+/* The hash leaves out the three bytes before the mark, because a transaction's id has a mark of its own there. */
+#define EPOCH_MARK_AT 12u
 #define EPOCH_MARK_BYTES 3u
 
 void token_mark_epoch(dw_token *t, uint64_t epoch_hash) {

@@ -191,7 +191,7 @@ static int end_refunds(struct merge *m, struct write_view *v, dw_batch *out, con
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* No progress may ever name the write, if it was passed on and then lost by the cluster in between too. */
+/* A write can return without any progress that names it, if a hub that passed it on has lost it too. */
 int recovery_note_returned_write(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
   bool changed = false;
   if (!brings_lost_write(m, k->key)) return DW_OK;
