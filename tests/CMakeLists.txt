@@ -265,9 +265,16 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   endforeach()
 endif()
 
+# These two also work beside a sanitizer, and in programs without one, so they do not get the build's flags.
+foreach(name clock stalls)
+  add_library(dw${name} SHARED support/${name}.c)
+  target_compile_definitions(dw${name} PRIVATE _GNU_SOURCE)
+  target_link_libraries(dw${name} PRIVATE ${CMAKE_DL_LIBS})
+endforeach()
+
 # What the scripts in integration/, clients/ and operations/ start or load.
 add_custom_target(dw_script_programs)
-foreach(target dabbawal dabbawal-primary dabbawal-follower dabbawal-router dabbawal_shared dabbawal_server dwslow dwstuck dwhang)
+foreach(target dabbawal dabbawal-primary dabbawal-follower dabbawal-router dabbawal_shared dabbawal_server dwslow dwstuck dwhang dwclock)
   if(TARGET ${target})
     add_dependencies(dw_script_programs ${target})
   endif()

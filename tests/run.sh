@@ -111,7 +111,7 @@ targets_of() {
     grep -qxF "$name" <<<"$known" || return 0
     targets+=("$name")
   done
-  printf '%s\n' "${targets[@]}"
+  printf '%s\n' "${targets[@]}" ${DW_STALL_MS:+dwstalls}
 }
 
 # run_matching FILTER VARIANT...

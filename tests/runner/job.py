@@ -78,9 +78,11 @@ class Job:
         # A report goes to a file, so that it also fails the test when it comes from a daemon that the test kills.
         reports = f"log_path={self.scratch}/sanitizer"
         # The full stack of each allocation takes an eighth of the CPU time. LeakSanitizer ignores a block with fewer than 2 frames.
-        options = {"ASAN_OPTIONS": f"detect_leaks=1:abort_on_error=0:malloc_context_size={30 if full_stacks else 2}:{reports}",
+        options = {"ASAN_OPTIONS": f"detect_leaks=1:abort_on_error=0:verify_asan_link_order=0:malloc_context_size={30 if full_stacks else 2}:{reports}",
                    "UBSAN_OPTIONS": f"print_stacktrace=1:{reports}",
                    "TSAN_OPTIONS": f"suppressions={Path('tests/support/tsan.supp').resolve()}:{reports}"}
+        if "DW_STALL_MS" in os.environ and not self.test.computes:
+            options["LD_PRELOAD"] = str(Path("build", self.test.variant, "tests/libdwstalls.so").resolve())
         return {**os.environ, **self.test.environment, **options, "TMPDIR": str(self.scratch),
                 "DW_PRINT_STACKS": f"{sys.executable} -B {Path(__file__).resolve().with_name('watchdog.py')}"}
 

@@ -39,11 +39,16 @@ def use_programs(directory):
     os.environ["PATH"] = f"{os.path.abspath(directory)}:{os.environ['PATH']}"
 
 
+def preloaded(library):
+    """Returns the environment of a process that loads the library before those that this process passes on."""
+    return {"LD_PRELOAD": f"{library} {os.environ.get('LD_PRELOAD', '')}".strip()}
+
+
 def faked_clock(**settings):
     """Returns the environment of a process whose wall clock libfaketime changes. It does not work with a sanitizer."""
     libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") + glob.glob("/usr/lib*/faketime/libfaketimeMT.so.1")
     assert libraries, "libfaketime is not installed"
-    return {"LD_PRELOAD": libraries[0], "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1", **settings}
+    return {**preloaded(libraries[0]), "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1", **settings}
 
 
 def execute(*command, stdin="", env=None, **options):
@@ -233,6 +238,9 @@ class Server:
         self.process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
+    def is_frozen(self):
+        return pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(") ")[2].startswith("T")
+
     def thaw(self):
         self.process.send_signal(signal.SIGCONT)
 
@@ -303,6 +311,7 @@ class Node(RespServer):
         super().__init__(processes, name, env)
         self.follows, self.role, self.programs, self.defaults = follows, role, programs, defaults
         self.listen, self.resp, self.http = ports or free_ports(3)
+        processes.nodes.append(self)
 
     @property
     def peer(self):
@@ -371,9 +380,15 @@ class Node(RespServer):
         self.await_status(f"{which} {lsn}", lambda status: status[which] >= lsn)
 
     def await_followers(self, count, counting=True):
-        """Waits until exactly that many followers stream and, with `counting`, count for its writes."""
-        self.await_status(f"{count} followers", lambda status: count == sum(
+        """Waits until exactly that many followers stream and, with `counting`, count for its writes.
+
+        A follower hears of its primary a moment later, and a command that is sent to it needs that."""
+        status = self.await_status(f"{count} followers", lambda status: count == sum(
             f["state"] == "streaming" and (not counting or f["counts"]) for f in status["followers"]))
+        streaming = {f["address"] for f in status["followers"] if f["state"] == "streaming"}
+        for node in self.processes.nodes if status["role"] == "primary" and not self.programs else ():
+            if node.peer in streaming and node.is_running() and not node.is_frozen() and not node.programs:
+                node.await_status("the primary's address", lambda status: status["primary_client"])
 
     def await_archived(self, lsn=None):
         """The default is its last commit. Returns the LSN."""

@@ -98,6 +98,7 @@ def http_ok(port, path):
 class Processes:
     def __init__(self, name):
         self.dir, self.running = tempfile.mkdtemp(prefix=f"dw-{name}-"), []
+        self.nodes = []  # each Node adds itself
 
     def __enter__(self):
         return self
