@@ -7,6 +7,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from markers import archive_a_write, await_complete, erase, erasures, pass_tolerance, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, free_ports
@@ -149,6 +150,7 @@ def a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure(a, c):
         assert node.redis.mget("customer:after", "customer:after a restart") == [b"newer"] * 2
 
 
+@clock.controlled()
 def a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way(a, b, c):
     """`c` learns the time of `a` only through `b`."""
     run_ahead(a)
@@ -171,6 +173,7 @@ def a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way(a, b, c)
         assert node.redis.mget("customer:older", "customer:again", "customer:new") == [None, b"newer", b"newer"], node.name
 
 
+@clock.controlled()
 def an_erasure_of_a_fast_cluster_spares_a_cluster_that_is_linked_later(a, b, c):
     run_ahead(a)
     start_named(a, b, c)
@@ -183,6 +186,7 @@ def an_erasure_of_a_fast_cluster_spares_a_cluster_that_is_linked_later(a, b, c):
     assert c.redis.get("customer:own") == b"unrelated"
 
 
+@clock.controlled()
 def a_link_from_the_time_of_a_fast_clock_is_older_than_later_erasures(fast, a, b, c):
     """No cluster writes while the clock is wrong, because the time of a write would keep all later ones ahead."""
     run_ahead(fast)

@@ -5,6 +5,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/links")
+import clock
 from linked import apart, exchange, link, set_up
 from markers import Markers, await_complete, deliver, erase, erasures, pass_tolerance, pull
 from nodes import dabbawal
@@ -37,6 +38,7 @@ def a_link_does_not_send_an_erased_value_whose_ttl_has_changed(a, b):
     assert not (found := m.find(b.dir)), found
 
 
+@clock.controlled()
 def a_concurrent_ttl_change_that_keeps_the_name_is_reported(a, b):
     link(a, b)
     a.call("HSET", "cart", "tea", 1)

@@ -5,6 +5,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from markers import (
     Markers,
     await_complete,
@@ -50,6 +51,7 @@ def an_erasure_reaches_a_puller_that_the_source_had_lost(source, puller):
     erase_in_the_copy(copy_and_restart(source), puller)
 
 
+@clock.controlled()
 def a_source_that_had_lost_a_link_sends_no_other_unlinked_erasure(source, puller, newcomer):
     start_named(source, puller, newcomer)
     erase(source, "before the link")
@@ -100,6 +102,7 @@ def a_lost_link_of_a_fast_puller_reports_what_stays(source, puller):
     erase_while_the_link_is_lost(source, puller, puller_clock="+1h")
 
 
+@clock.controlled()
 def a_source_that_cannot_tell_where_the_histories_diverge_names_the_puller_and_sends_no_hash(source, puller):
     start_named(source, puller)
     older = erase(source, "before the link")

@@ -14,12 +14,14 @@ import time
 import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import dabbawal, tool
 from processes import await_, eventually
 
 ZSTD = ctypes.CDLL("libzstd.so.1")
 ZSTD.ZSTD_findFrameCompressedSize.restype = ZSTD.ZSTD_decompress.restype = ctypes.c_ssize_t
 ROOM = ctypes.create_string_buffer(8 << 20)
+IN_DOUBT = re.compile(r"INDOUBT lsn=\d+ id=(\w+)")
 
 
 class Markers(dict):
@@ -63,13 +65,15 @@ def block_of(directory, lsn):
 
 def token(age_s=0):
     """An erasure leaves the reply of a token alone until it is a minute old."""
-    return str(uuid.UUID(int=int((time.time() - age_s) * 1000) << 80 | 7 << 76 | 2 << 62 | random.getrandbits(62)))
+    return str(uuid.UUID(int=int((clock.now() - age_s) * 1000) << 80 | 7 << 76 | 2 << 62 | random.getrandbits(62)))
 
 
 def erase(node, *words):
-    """Returns the id. The first erasure waits until all nodes have reported their features."""
-    done = eventually("the erasure", lambda: tool("erase", node.resp, *words, "--json"), lambda d: d.returncode == 0)
-    return json.loads(done.stdout)["id"]
+    """Returns the id. The first erasure waits until all nodes have reported their features.
+
+    An erasure is in doubt if a follower connects meanwhile. It continues then, so it must not be repeated."""
+    done = eventually("the erasure", lambda: tool("erase", node.resp, *words, "--json"), lambda d: d.returncode == 0 or IN_DOUBT.search(d.stderr))
+    return IN_DOUBT.search(done.stderr)[1] if done.returncode else json.loads(done.stdout)["id"]
 
 
 def erasures(node):
@@ -115,8 +119,8 @@ def pull(node, source):
 
 
 def pass_tolerance():
-    """A cluster knows another one's time only to within the delay of a message."""
-    time.sleep(1)
+    """A cluster knows another one's time only to within the delay of a message. The scene needs a controlled clock."""
+    clock.advance(1)
 
 
 def archive_flags(node):

@@ -6,6 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from markers import (
     Markers,
     archive_flags,
@@ -281,6 +282,7 @@ def an_erasure_that_is_applied_again_reaches_keys_that_were_linked_since(source,
         assert not MARKERS.find(node.dir)
 
 
+@clock.controlled()
 def linked_writes_of_a_copy_with_a_slow_clock_stay(source, puller):
     """One write comes before the erasure is applied again, and one after it. The puller gets the erasure only then."""
     archiving = archive_flags(source)
@@ -305,6 +307,7 @@ def linked_writes_of_a_copy_with_a_slow_clock_stay(source, puller):
     assert sorted(puller.call("KEYS", "customer*")) == ["customer:early", "customer:late"]
 
 
+@clock.controlled()
 def a_follower_does_not_stop_a_primary_that_has_applied_its_erasure_again(primary, follower):
     """A write with a slow clock moves the time of the request, so only the id shows that the erasure is the same."""
     flags = "--node-id", 1, *archive_flags(primary)

@@ -6,6 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from markers import archive_flags, await_complete, erase, erasures, fill, go_back_to_the_copy, pass_tolerance, pull, start_named, token
 from nodes import dabbawal, faked_clock
 from old_release import build_release
@@ -31,6 +32,7 @@ def upgrade(node):
     node.start()
 
 
+@clock.controlled()
 def an_upgrade_removes_the_integer_replies_that_an_erasure_has_left(node, other):
     write = ("DW.ONCE", token(age_s=120), "INCRBY", "balance", 987)
     start_older(node, other)
@@ -74,6 +76,7 @@ def an_upgrade_removes_expired_integer_replies_from_the_files(node):
     assert not files_have_reply()
 
 
+@clock.controlled()
 def a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures(source, puller):
     start_older(source, puller)
     write_linked_keys(puller)
@@ -92,6 +95,7 @@ def a_link_that_was_made_with_a_fast_clock_is_older_than_later_erasures(source, 
     assert puller.call("GET", "supplier:own") is None
 
 
+@clock.controlled()
 def an_erasure_that_was_withheld_until_the_upgrade_spares_the_puller(source, other, puller):
     start_named(source, other)
     start_older(puller)

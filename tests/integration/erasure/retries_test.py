@@ -6,6 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from markers import Markers, archive_flags, await_complete, await_reason, deliver, erase, erasures, pass_tolerance, pull, start_named, token
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
@@ -95,6 +96,7 @@ def a_restore_to_the_middle_of_an_erasure_has_no_replies(node):
     assert not [path for path in pathlib.Path("restored").rglob("*.sst") if BALANCE.to_bytes(7, "little") in path.read_bytes()]
 
 
+@clock.controlled()
 def a_restore_to_the_middle_of_an_erasure_has_no_linked_data(here, there):
     """The requester has not seen the values, so only the erasure's record tells this cluster to delete them."""
     m, flags = Markers(), archive_flags(here)
@@ -146,6 +148,7 @@ def a_restore_keeps_the_sums_that_another_cluster_still_has(here, there):
     assert here.call("GET", "stock") == "5"
 
 
+@clock.controlled()
 def a_restore_to_an_earlier_point_passes_the_erasure_on(here, there):
     m, url = Markers(), link_with_rule(here, there, "gone:stock", "bounded")
     for key, adder, seller in (("gone:stock 1", here, there), ("gone:stock 2", there, here)):
@@ -211,14 +214,17 @@ def sell_and_restock_around_a_restore(here, there, first):
         await_stock([here, there], key, amount)
 
 
+@clock.controlled()
 def the_snapshot_of_a_restored_cluster_loses_no_new_stock(here, there):
     sell_and_restock_around_a_restore(here, there, here)
 
 
+@clock.controlled()
 def a_snapshot_from_a_restored_cluster_loses_no_new_stock(here, there):
     sell_and_restock_around_a_restore(here, there, there)
 
 
+@clock.controlled()
 def a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has(here, there, third):
     url = link_with_rule(here, there, "stock", "bounded")
     start_named(third)
@@ -246,6 +252,7 @@ def a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has(here, there, t
     assert not m.find(here.dir, there.dir, third.dir)
 
 
+@clock.controlled()
 def a_source_that_never_pulls_does_not_keep_erased_stock(here, there, source):
     url = link_with_rule(here, there, "stock", "bounded")
     start_named(source)
@@ -263,6 +270,7 @@ def a_source_that_never_pulls_does_not_keep_erased_stock(here, there, source):
     await_stock([here, there], "stock", None)
 
 
+@clock.controlled()
 def a_restored_cluster_confirms_the_erasure_of_another_one(here, there):
     m, url = Markers(), link_with_rule(here, there, "stock", "bounded")
     there.set("gone", m["value"])
@@ -283,6 +291,7 @@ def a_restored_cluster_confirms_the_erasure_of_another_one(here, there):
     assert not m.find(here.dir, there.dir)
 
 
+@clock.controlled()
 def the_erasure_of_another_cluster_finds_prepared_writes_and_late_deletes(here, there):
     m, txn = Markers(), token()
     url = link_with_rule(here, there, "gone:home", f"home:{here.name}")

@@ -6,6 +6,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+import clock
 from markers import deliver, pass_tolerance, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
@@ -77,6 +78,7 @@ def deleting_the_keys_ends_a_disagreement_about_their_type(a, b):
     await_replies((a, b), ["HMGET cart:1 tea rice", "SELECT 3", "DBSIZE"], [["1", "2"], "OK", 0])
 
 
+@clock.controlled()
 def an_old_conflict_does_not_delete_a_key_of_the_new_type(a, b):
     link(a, b)
     a.set("cart:1", "first")

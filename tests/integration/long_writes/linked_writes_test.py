@@ -8,6 +8,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+import clock
 from markers import Markers, await_complete, deliver, erase, erasures, pass_tolerance, pull, start_named
 from nodes import dabbawal
 from processes import await_
@@ -155,6 +156,7 @@ def a_large_prepared_transaction_is_checked_and_committed_on_a_worker(here, ther
     assert there.call("MGET", *(f"home{name}" for name in MANY)) == ["later"] + ["prepared"] * 2999
 
 
+@clock.controlled()
 def a_worker_drops_the_erased_values_that_a_link_brings(here, there):
     m = Markers()
     link(here, there)

@@ -7,7 +7,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Etcd, dabbawal, start_cluster, tool
-from processes import HOST, PATIENCE_S, await_, free_ports
+from processes import HOST, PATIENCE_S, await_, eventually, free_ports
 from scenes import leave_in_doubt, play, pretender, refusal, says, with_status
 
 
@@ -170,7 +170,8 @@ def a_forced_change_says_what_it_still_waits_for(n1, n2, n3):
     n2.freeze()
     n3.freeze()
     leave_in_doubt(n1)
-    says(dabbawal("member", "remove", n1.resp, "n2", "--force", "--timeout", "1s", code=1), "remove them with --force too")
+    eventually("the node's answer within the timeout", lambda: dabbawal("member", "remove", n1.resp, "n2", "--force", "--timeout", "1s", code=1),
+               lambda text: "remove them with --force too" in text)
     dabbawal("member", "remove", n1.resp, "n3", "--force")
     assert states(n1) == {"n1": "voter"}
 

@@ -154,6 +154,7 @@ def its_deadlines_stand_with_its_log(p, f):
         assert (f.redis.get("session"), f.redis.pttl("session")) == (b"v", 1)
         f.kill()
         f.start()
+    f.await_lsn("commit_lsn", lsn + 1)
     india = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
     then = datetime.datetime.fromtimestamp(set_ms / 1000, india)
     says(dabbawal("hold", f.resp, "--at", (then - datetime.timedelta(minutes=1)).isoformat(), code=1), "too late")

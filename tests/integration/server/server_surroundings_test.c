@@ -101,7 +101,7 @@ START_TEST(a_daemon_without_standard_descriptors_logs_into_none_of_its_files) {
   pid_t pid = start(-1, NULL);
   await_daemon(pid);
   ck_assert(answers("SET k v", "+OK"));
-  ck_assert_int_gt(status_number(port, "log_lines_lost"), 0);
+  AWAIT("a lost log line", status_number(port, "log_lines_lost") > 0);
   stop(pid);
   static const char *const dirs[] = {"data", "data/wal-000001", "data/store-000001"};
   for (size_t i = 0; i < 3; i++)

@@ -9,6 +9,7 @@
 #include "engine/core/store_ref.h"
 #include "engine/format/format_key.h"
 #include "engine/format/value_header.h"
+#include "engine/lifecycle/applied_lsn_file.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
@@ -113,6 +114,15 @@ static void apply(void) {
     while (engine_step(e)) {
     }
   ck_assert_uint_eq(at(e).applied.lsn, end.lsn);
+}
+
+/* A reader waits only briefly for the node to note what it has applied. */
+static dw_engine *open_beside(void) {
+  dw_engine *beside;
+  struct wal_pos noted;
+  AWAIT("the note for readers", applied_lsn_file_read(env_posix(), dir, &noted) && noted.lsn == end.lsn);
+  ck_assert_int_eq(dw_open_read_only(dir, &options, &beside), DW_OK);
+  return beside;
 }
 
 static void op_format(uint32_t format) {
@@ -221,8 +231,7 @@ START_TEST(no_reader_sees_the_header_of_a_value) {
     expect_everywhere(e, "old", "plain");
     expect_everywhere(e, "new", "value");
     expect_everywhere(e, "empty", "");
-    dw_engine *beside;
-    ck_assert_int_eq(dw_open_read_only(dir, &options, &beside), DW_OK); /* round 0: from the log, then from files */
+    dw_engine *beside = open_beside(); /* round 0: from the log, then from files */
     expect_everywhere(beside, "old", "plain");
     expect_everywhere(beside, "new", "value");
     ck_assert_int_eq(engine_close(beside), DW_OK);
@@ -350,8 +359,7 @@ START_TEST(readers_beside_the_node_see_what_ranges_left) {
     for (int blocks = 20; blocks > 0; blocks--) random_block();
     apply();
     compare(e);
-    dw_engine *beside;
-    ck_assert_int_eq(dw_open_read_only(dir, &options, &beside), DW_OK);
+    dw_engine *beside = open_beside();
     compare(beside);
     ck_assert_int_eq(engine_close(beside), DW_OK);
     seed = round;

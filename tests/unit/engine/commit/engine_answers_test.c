@@ -121,6 +121,7 @@ START_TEST(a_write_whose_deadline_passes_while_it_is_being_logged_still_times_ou
   ck_assert(joined(b, &rb));
   ck_assert_int_eq((intptr_t)ra / 1000, DW_TIMEOUT);
   ck_assert_int_eq((intptr_t)rb / 1000, DW_TIMEOUT);
+  ck_assert(await_calls(&first, 1));
 }
 END_TEST
 

@@ -139,6 +139,12 @@ START_TEST(test_a_reader_that_does_not_read_stops_being_read_and_loses_nothing) 
   memset(value, 'v', VALUE);
   value[VALUE] = 0;
   node_put(&cluster.node[0], "v", value);
+  const struct resp_options usual = server_options;
+  stop_server();
+  server_options.client_memory = 4u << 20; /* after a moment, the server buffers up to half of this */
+  server_options.memory_wait_ms = 600000;
+  start_server();
+  server_options = usual;
   struct text say = {0};
   for (int i = 0; i < GETS; i++) add(&say, "GET v\r\n");
   talk_send(fd, say.s); /* asks for 40 MB and reads none of it */
