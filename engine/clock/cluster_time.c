@@ -123,9 +123,16 @@ void engine_log_time_heard(dw_engine *e, uint64_t time_ns, uint64_t round_trip_n
   pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
   if (time_ns < e->time->store_bound) e->time->store_bound = time_ns;
-  e->time->has_heard_primary = true;
+  e->time->is_continued = true;
   primary_clock_report(&e->time->primary, time_ns, round_trip_ns, mono);
   publish_estimate(e, mono);
+  pthread_mutex_unlock(&e->time->mu);
+}
+
+void cluster_time_note_takeover(dw_engine *e) {
+  if (atomic_load(&e->tenure.lease_until_ns) != UINT64_MAX) return;
+  pthread_mutex_lock(&e->time->mu);
+  e->time->is_continued = false;
   pthread_mutex_unlock(&e->time->mu);
 }
 
@@ -143,11 +150,11 @@ bool cluster_time_is_frozen(dw_engine *e) {
   return frozen;
 }
 
-bool cluster_time_has_heard_primary(dw_engine *e) {
+bool cluster_time_is_continued(dw_engine *e) {
   pthread_mutex_lock(&e->time->mu);
-  const bool has_heard = e->time->has_heard_primary;
+  const bool is_continued = e->time->is_continued;
   pthread_mutex_unlock(&e->time->mu);
-  return has_heard;
+  return is_continued;
 }
 
 uint64_t cluster_time_estimate(dw_engine *e) {

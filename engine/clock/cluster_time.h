@@ -14,8 +14,12 @@ void cluster_time_begin(dw_engine *);
 /* Resumes a primary's frozen clock (time_freeze.h). Returns the time at which it was frozen, or 0 if it was not. */
 uint64_t cluster_time_resume(dw_engine *);
 bool cluster_time_is_frozen(dw_engine *);
-/* Returns true if a primary has reported its time since this engine opened. A promotion then continues that time. */
-bool cluster_time_has_heard_primary(dw_engine *);
+/* Returns true if a promotion begins later than all writes of the former primary, by that node's clock. That requires a
+ * report of its time since this engine opened. */
+bool cluster_time_is_continued(dw_engine *);
+/* Call this before a promotion in which the former primary takes no part. Unless a lease stops that node, it may go on
+ * writing at later times, so cluster_time_is_continued becomes false. */
+void cluster_time_note_takeover(dw_engine *);
 /* Reports that the log contains a block with this timestamp. */
 void cluster_time_seen(dw_engine *, uint64_t wall_ns);
 /* Reports the store's time bound: no block in the store is later than `upto`. */

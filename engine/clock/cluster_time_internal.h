@@ -13,7 +13,7 @@ struct cluster_time {
   struct primary_clock primary;
   uint64_t frozen;      /* the time at which a restored cluster is frozen (time_freeze.h); 0 if it is not frozen */
   uint64_t store_bound; /* an upper bound for the blocks of a checkpoint, which this node has not seen */
-  bool has_heard_primary;
+  bool is_continued;    /* see cluster_time_is_continued */
 
   /* Readers use now_ms without the lock until the monotonic time now_until_ns. */
   atomic_uint_fast64_t now_ms, now_until_ns;

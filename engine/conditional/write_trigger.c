@@ -122,11 +122,12 @@ static bool touches(const dw_engine *e, const struct triggering_write *w) {
 int write_view_check_token(struct write_view *v, const dw_token *token) {
   const struct write_trigger *t = engine_write_trigger(v->e);
   struct slice own = {0};
-  const int rc = t->in_use ? write_view_batch(v, &own.data, &own.n) : DW_OK;
+  int rc = t->in_use ? write_view_batch(v, &own.data, &own.n) : DW_OK;
   if (rc || !t->in_use) return rc;
   const struct triggering_write w = describe(own, v->out, &v->e->conditional_writes->increments);
-  const bool has_unknown_keys = !own.n && !v->out->ops && !v->has_checked_token;
-  return t->ops->check_token(v, token, &v->request->need, v->attempt, has_unknown_keys || touches(v->e, &w));
+  const bool has_unknown_keys = !own.n && !v->out->ops && !v->has_checked_token, has_key = touches(v->e, &w);
+  rc = t->ops->check_token(v, token, &v->request->need, v->attempt, has_unknown_keys || has_key);
+  return rc || !has_key || v->attempt != ATTEMPT_UNKNOWN ? rc : t->ops->use_token(v, token);
 }
 
 int write_view_check_token_early(struct write_view *v, const dw_token *token, bool changes_key) {

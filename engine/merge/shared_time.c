@@ -128,8 +128,9 @@ void merge_forget_time(dw_engine *e, uint64_t source) {
   pthread_mutex_unlock(&m->clock_mu);
 }
 
-uint64_t merge_fastest_ms(dw_engine *e, uint64_t monotonic_ms) {
+uint64_t merge_fastest_ms(dw_engine *e) {
   struct merge *m = merge_of(e);
+  const uint64_t monotonic_ms = env_mono_ms(engine_env(e));
   pthread_mutex_lock(&m->clock_mu);
   const uint64_t latest = linked_clock_latest(&m->linked_clock, monotonic_ms);
   pthread_mutex_unlock(&m->clock_mu);

@@ -151,6 +151,8 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   recovery_judge(e, s);
   const struct merge_row *dropped = merge_rows_match(&s->progress, ROW_DROPPED_TIME, (struct slice){0});
   s->dropped_time = dropped ? dropped->number : 0;
+  s->future_token_ms = merge_rows_number(&s->progress, ROW_FUTURE_TOKEN);
+  merge_note_future_token(e, s->future_token_ms);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
   EACH_ROW(r, &s->settings, ROW_LINKED) {
@@ -217,8 +219,7 @@ int merge_prepare(struct write_view *v) {
   if (merge_origin_compare(origin, m->origin)) {
     if ((rc = load_clock(m, &k))) return rc;
     m->epoch_began_ms = engine_newest_epochs(m->engine, false).began_ms;
-    m->epoch_monotonic_ms = env_mono_ms(engine_env(m->engine));
-    m->has_heard_primary = cluster_time_has_heard_primary(m->engine);
+    m->continues_time = cluster_time_is_continued(m->engine);
   }
   m->origin = origin;
   m->marked_lsn = 0;
@@ -309,8 +310,10 @@ int merge_advance_clock(struct merge *m, struct write_view *v, dw_batch *out, ui
 /* The mark of the previous origin moves into the progress before it is overwritten. */
 int merge_save_mark(struct merge *m, struct write_view *v, dw_batch *out) {
   uint8_t mark[MARK_BYTES];
-  if (!m->wrote || m->pending_lsn) return DW_OK;
-  const int rc = merge_origin_compare(m->state.marked, m->origin) ? merge_save_progress(m, out) : DW_OK;
+  if (m->pending_lsn) return DW_OK;
+  int rc = m->future_token_ms > m->state.future_token_ms ? recovery_store_future_token(m, out) : DW_OK;
+  if (rc || !m->wrote) return rc;
+  if (merge_origin_compare(m->state.marked, m->origin)) rc = merge_save_progress(m, out);
   put_u64(mark, m->origin.id);
   put_u64(mark + 8, m->marked_lsn = write_view_lsn(v));
   return rc ? rc : batch_put_in(out, NS_PEER_MARKS, &MARK_KEY, 1, mark, sizeof mark);

@@ -42,8 +42,9 @@ enum merge_row_kind {
   /* `holder` has sent the write of `origin` at the LSN `number`, but not its progress. Unless that was its current
    * origin, `rule.cluster` is its incarnation, which may have the write without any progress for it. */
   ROW_RECEIVED = 'R',
-  ROW_LOSS = 'o',      /* this cluster last heard of more writes that it had lost in the epoch of the LSN `number` */
-  ROW_LOSS_TIME = 'O', /* `number` is the shared time of that moment */
+  ROW_LOSS = 'o',         /* this cluster last heard of more writes that it had lost in the epoch of the LSN `number` */
+  ROW_LOSS_TIME = 'O',    /* `number` is the latest time that the token of such a write can have */
+  ROW_FUTURE_TOKEN = 'F', /* `number` is the stored merge_future_token_ms */
   ROW_CLEARED = 'C', /* `holder` only pulls `prefix`, and had no lost writes in the epoch whose first LSN is `number` */
   ROW_CONFIRMED_TIME = 'v',  /* `number` is a time that has passed on a puller's clock too (shared_time.c) */
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
@@ -155,7 +156,7 @@ struct merge_state {
   char name[DW_CLUSTER_NAME_BYTES];
   uint64_t cluster;
   struct merge_origin marked; /* the origin of the last local write to a linked key */
-  uint64_t dropped_time;
+  uint64_t dropped_time, future_token_ms;
   bool first_bytes[256]; /* those with which a linked key can begin */
   bool any_linked;
   bool pulls; /* it has a link */
@@ -205,11 +206,10 @@ struct merge {
   struct merge_state state;
   struct merge_origin origin;
   struct hybrid_clock clock;
-  uint64_t epoch_began_ms;     /* in the leader: when `origin` began, since the Unix epoch */
-  uint64_t epoch_monotonic_ms; /* in the leader: the monotonic time of its first decision in that epoch */
-  bool has_heard_primary;      /* in the leader: cluster_time_has_heard_primary at that time */
-  dw_lsn marked_lsn;           /* of its last write since `state` was read, or 0 */
-  uint64_t sale_waited_ns;     /* when a sale last began or went on to wait for stock */
+  uint64_t epoch_began_ms; /* in the leader: when `origin` began, since the Unix epoch */
+  bool continues_time;     /* in the leader: cluster_time_is_continued at its first decision in that epoch */
+  dw_lsn marked_lsn;       /* of its last write since `state` was read, or 0 */
+  uint64_t sale_waited_ns; /* when a sale last began or went on to wait for stock */
   bool warned_of_reservations;
   bool wrote;                    /* the current write has used its dot */
   bool sells;                    /* on a worker: the write takes `bounded` stock */
@@ -225,9 +225,10 @@ struct merge {
   struct merge_tasks *tasks;
   /* The incarnation for which merge_note_earlier_pullers has finished in this epoch, or 0. */
   atomic_uint_fast64_t knows_pullers;
-  pthread_mutex_t blocked_mu; /* guards the next field; no other lock is taken under it */
-  char blocked[256];          /* why an existing key cannot be linked, or "" */
-  pthread_mutex_t clock_mu;   /* guards the remaining fields in the same way */
+  atomic_uint_fast64_t future_token_ms; /* see merge_future_token_ms */
+  pthread_mutex_t blocked_mu;           /* guards the next field; no other lock is taken under it */
+  char blocked[256];                    /* why an existing key cannot be linked, or "" */
+  pthread_mutex_t clock_mu;             /* guards the remaining fields in the same way */
   struct linked_clock linked_clock, puller_clocks;
   uint64_t primary_since_ms; /* by the monotonic clock */
   uint64_t confirmed_ms;     /* the ROW_CONFIRMED_TIME at that time, or 0 */
@@ -256,8 +257,7 @@ uint64_t merge_slowest_ms(dw_engine *, uint64_t wall_ms);
 uint64_t merge_expiry_ms(dw_engine *, const struct merge_state *, uint64_t wall_ms);
 uint64_t merge_puller_offset_ms(dw_engine *, const struct merge_state *); /* as in dw_merge_status */
 void merge_note_primary(dw_engine *, const struct merge_state *);         /* call it at the start of each epoch */
-/* Returns what the fastest clock of a source showed at a monotonic time, or UINT64_MAX if none is known. */
-uint64_t merge_fastest_ms(dw_engine *, uint64_t monotonic_ms);
+uint64_t merge_fastest_ms(dw_engine *); /* the fastest clock of a source, or UINT64_MAX if none is known */
 bool merge_should_store_time(const struct merge_state *, uint64_t expiry_ms); /* as the ROW_CONFIRMED_TIME */
 /* Replaces the only row of that kind. The caller saves the progress. */
 int merge_store_time(struct merge *, uint8_t kind, uint64_t time_ms);
@@ -274,7 +274,8 @@ int merge_note_known(struct merge *, dw_batch *out, uint64_t cluster, uint64_t t
 /* Gives all later writes at least this time, also after a restart or a failover. */
 int merge_advance_clock(struct merge *, struct write_view *, dw_batch *out, uint64_t to_ms);
 int merge_forget_mark(struct merge *, dw_batch *out); /* the caller has saved it in the progress */
-/* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
+/* Logs the LSN of a write that has called merge_writer_of, and a new merge_future_token_ms. Call it once, at the end.
+ */
 int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
 
 void merge_free_buffers(struct merge *); /* those that a worker's copy has too */

@@ -241,12 +241,14 @@ static void begin_stream(struct link_puller *p, const dw_position *position) {
   p->opt.report->state = DW_LINK_CATCHING_UP;
 }
 
-static void note_time(struct link_puller *p, struct linked_time time, uint64_t delay_ms) {
+static void note_time(struct link_puller *p, const struct link_message *m, uint64_t delay_ms) {
+  struct linked_time time = m->time;
   const uint64_t own_ms = merge_own_ms(p->opt.engine);
   if (time.ms) time.ms += delay_ms;
   if (time.own_ms) time.own_ms += delay_ms;
   p->opt.report->clock_offset_ms = time.own_ms ? greatest(time.own_ms, own_ms) - least(time.own_ms, own_ms) : 0;
   merge_note_time(p->opt.engine, p->source_cluster, time);
+  merge_note_future_token(p->opt.engine, m->future_token_ms);
 }
 
 /* A source loses nothing during a connection. */
@@ -295,7 +297,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m, uin
   p->source_cluster = get_u64(origin.cluster);
   p->source_origin = origin;
   p->source_incarnation = m->incarnation;
-  note_time(p, m->time, 0);
+  note_time(p, m, 0);
   const bool is_late = now_ns > p->hello_ns + HELLO_CLOCK_ERROR_MS * NS_PER_MS;
   p->hello_again_ns = now_ns + (is_late && !p->opt.memory->was_hello_late ? LATE_HELLO_AGAIN_NS : HELLO_AGAIN_NS);
   p->opt.memory->was_hello_late = is_late;
@@ -343,7 +345,7 @@ static int take_changes(struct link_puller *p, const struct link_message *m, uin
   struct link_batch *batch = link_writer_batch(p->writer);
   struct link_entry entry;
   const uint64_t sent_ns = earliest_arrival_ns(p, m->clock_ms, now_ns);
-  note_time(p, m->time, (now_ns - sent_ns) / NS_PER_MS);
+  note_time(p, m, (now_ns - sent_ns) / NS_PER_MS);
   note_progress(p, m->progress);
   int rc = m->entries.size ? buf_append(&batch->entries, m->entries.data, m->entries.size) : DW_OK;
   if (rc == DW_OK && m->progress.size) rc = link_bytes_keep(&batch->progress, m->progress);

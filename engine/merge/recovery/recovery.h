@@ -71,12 +71,14 @@ int recovery_check(const struct merge *, struct slice key, const char *action);
 int recovery_note_returned_write(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 /* The trigger's `may_refund`. A snapshot does not show which counters the lost writes of a retired origin changed. */
 bool recovery_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
-/* retries.c. The first two are for the trigger. Call the third before adding another cluster's ROW_SEEN. */
+/* retries.c. The first three are for the trigger. Call the fourth before adding another cluster's ROW_SEEN. */
 int recovery_check_token(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt,
                          bool has_key);
+int recovery_use_token(struct write_view *, const dw_token *);
 int recovery_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
 int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
 int recovery_record_loss(struct merge *, struct write_view *, bool *changed); /* the caller saves the progress */
+int recovery_store_future_token(struct merge *, dw_batch *out);
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes
  * that in the progress, until it has caught up. The second takes any cluster's progress. It can also return true for
  * another key, because only 11 bits of a hash remain of the erased name. */

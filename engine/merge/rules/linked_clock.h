@@ -38,7 +38,7 @@ uint64_t linked_clock_slowest(const struct linked_clock *, uint64_t wall_ms, uin
 
 /* Returns the time on the slowest clock, however long that has been silent, or UINT64_MAX if none is known. */
 uint64_t linked_clock_earliest(const struct linked_clock *, uint64_t monotonic_ms);
-/* Returns the time on the fastest clock, or 0 if none is known. The monotonic time may be in the past. */
+/* Returns the time on the fastest clock, or 0 if none is known. */
 uint64_t linked_clock_latest(const struct linked_clock *, uint64_t monotonic_ms);
 
 /* Returns the largest distance from `wall_ms` among the clocks that have been silent for less than `silent_ms`. */

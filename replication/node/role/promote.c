@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/encryption/encryption.h"
 #include "engine/maintenance/forecast.h"
 #include "engine/role/removed.h"
@@ -411,6 +412,7 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
       expect_followers(n, UINT64_MAX); /* their time starts when the disk has the epoch */
       const dw_history_gap gap = gap_of(n, &c->p);
       role_watch_elected(n, &c->p.cfg, gap == DW_GAP_COPY);
+      if (!c->p.cfg.handover) cluster_time_note_takeover(n->e);
       change_role_begin_epoch(n, promotion_epoch(&c->p), gap);
     }
     break;

@@ -1,14 +1,14 @@
 """Helpers for the tests of retries in linked clusters."""
 
 import random
-import time
 import uuid
 
+import clock
 from linked import back_up, deliver, exchange, link, set_up
 from nodes import dabbawal, start_cluster
 from processes import eventually
 
-PENDING, UNKNOWN = "a linked cluster may have an earlier one", "the outcome of any earlier attempt is unknown"
+PENDING, UNKNOWN = "a linked cluster may have an earlier", "the outcome of any earlier attempt is unknown"
 
 
 def once(node, token, *command):
@@ -20,9 +20,9 @@ def settled(node, *command):
     return eventually("an answer", lambda: node.ask(*command), lambda reply: PENDING not in str(reply))
 
 
-def own_token():
+def own_token(ahead_s=0):
     """Returns a token as a UUID library makes it, without the mark of DW.TOKEN."""
-    return str(uuid.UUID(int=time.time_ns() // 10**6 << 80 | 7 << 76 | 2 << 62 | random.getrandbits(62)))
+    return str(uuid.UUID(int=int((clock.now() + ahead_s) * 1000) << 80 | 7 << 76 | 2 << 62 | random.getrandbits(62)))
 
 
 def lose_a_write(a, b, make_token):
@@ -36,9 +36,17 @@ def lose_a_write(a, b, make_token):
     return restore, retry
 
 
-def start_pair(a, follower, b, mode, *voters):
+def kill_followers(a, follower, *voters):
+    """Leaves `follower` with the longest log, although the links of `a` write in the background."""
+    for voter in voters:
+        voter.kill()
+    follower.await_lsn("applied_lsn", a.set("other", 1))
+    follower.kill()
+
+
+def start_pair(a, follower, b, mode, *voters, flags=()):
     """Links the cluster of `a`, `follower` and the voters with the single node `b`."""
-    start_cluster((a, follower, *voters), "--mode", mode)
+    start_cluster((a, follower, *voters), "--mode", mode, *flags)
     a.await_followers(1 + len(voters))
     a.pipeline(f"DW.MERGE NAME {a.name}", "DW.MERGE SET count counter", "DW.MERGE SET count:stock bounded")
     set_up(b, rules={"count": "counter", "count:stock": "bounded"})

@@ -6,10 +6,11 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from linked import await_recovery, await_replies, await_support, back_up, deliver, exchange, findings, link, merge_status, set_up
 from nodes import Router, dabbawal, start_cluster
 from processes import await_, eventually
-from retried import PENDING, UNKNOWN, lose_a_write, once, own_token, settled, start_pair
+from retried import PENDING, UNKNOWN, kill_followers, lose_a_write, once, own_token, settled, start_pair
 from scenes import play, says
 
 
@@ -94,6 +95,7 @@ def a_forced_removal_ends_the_wait_for_a_sale_that_lacks_a_follower(a, follower,
     voter.await_lsn("applied_lsn", a.call("INCRBY", "count:stock", 1000) and a.set("other", 1))
     voter.freeze()
     says(a.ask("DECR", "count:stock"), "INDOUBT")
+    follower.await_lsn("written_lsn", a.status()["written_lsn"])
     a.kill(), voter.kill()
     dabbawal("promote", follower.resp)
     dabbawal("follow", voter.start().resp, follower.peer)
@@ -155,15 +157,20 @@ def a_copy_does_not_repeat_a_write_that_its_original_made_later(a, b, copy):
     await_("a new token to work", lambda: once(copy, own_token(), "INCR", "count") == 71)
 
 
+@clock.controlled()
 def a_write_of_a_former_primary_that_kept_running_is_not_repeated(a, follower, b, voter):
     start_pair(a, follower, b, "async", voter)
-    a.freeze()
+    voter.kill()
+    follower.await_lsn("applied_lsn", a.set("other", 1))
+    a.freeze(), voter.start()
     dabbawal("promote", follower.resp)
     b.stop()
     follower.freeze(), voter.kill(), a.thaw()
-    token = a.call("DW.TOKEN")
+    clock.advance(3)
+    tokens = a.call("DW.TOKEN"), own_token()
     a.kill(), follower.thaw()
-    says(once(follower, token, "INCR", "count"), PENDING)
+    for token in tokens:
+        says(once(follower, token, "INCR", "count"), PENDING)
     assert once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101
 
 
@@ -175,8 +182,8 @@ def lose_a_write_that_a_puller_has(a, follower, b, voter):
     set_up(b, rules={"count": "counter"})
     dabbawal("link", "add", b.resp, a.name, f"{a.address},{follower.address}")
     deliver(a, b)
-    follower.await_lsn("applied_lsn", a.set("count", 100))
-    follower.kill(), voter.kill()
+    a.set("count", 100)
+    kill_followers(a, follower, voter)
     retry = "DW.ONCE", a.call("DW.TOKEN"), "DECRBY", "count", 30
     assert a.call(*retry) == 70
     deliver(a, b)

@@ -2,13 +2,13 @@
 
 import shutil
 import sys
-import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import await_recovery, await_replies, deliver, link, set_up
-from nodes import Router, dabbawal, faked_clock
+import clock
+from linked import await_recovery, await_replies, back_up, deliver, exchange, link, set_up
+from nodes import Etcd, Router, await_failover_ready, await_primary, dabbawal, faked_clock
 from processes import await_
-from retried import PENDING, UNKNOWN, lose_a_write, once, own_token, settled, start_pair
+from retried import PENDING, UNKNOWN, kill_followers, lose_a_write, once, own_token, settled, start_pair
 from scenes import play, says
 
 
@@ -40,7 +40,7 @@ def a_restore_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
     says(a.restart().ask(*retry), UNKNOWN)
     a.stop().env = None
     says(a.start().ask(*retry), UNKNOWN)
-    assert once(a, own_token(), "INCR", "count") == 73
+    await_("a new token to work", lambda: once(a, own_token(), "INCR", "count") == 73)
 
 
 def a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new(a, b):
@@ -55,9 +55,9 @@ def a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new(a, b):
     assert once(a.restart(), token, "INCR", "count") == 71
 
 
-def a_token_from_a_fast_clock_does_not_seem_new(a, b):
+def rebuild_after_a_fast_clock(a, b, make_token):
     a.env = faked_clock(FAKETIME="+10m")
-    _, retry = lose_a_write(a, b, lambda: a.call("DW.TOKEN"))
+    _, retry = lose_a_write(a, b, make_token)
     shutil.rmtree(a.kill().dir)
     a.env = None
     b.restart()  # it forgets the fast clock
@@ -67,11 +67,78 @@ def a_token_from_a_fast_clock_does_not_seem_new(a, b):
     says(a.restart().ask(*retry), UNKNOWN)
 
 
+def a_token_from_a_fast_clock_does_not_seem_new(a, b):
+    rebuild_after_a_fast_clock(a, b, lambda: a.call("DW.TOKEN"))
+
+
+def a_token_of_a_client_on_the_same_fast_clock_does_not_seem_new(a, b):
+    rebuild_after_a_fast_clock(a, b, lambda: own_token(600))
+
+
+def the_next_primary_knows_of_a_fast_client(a, follower, b):
+    start_pair(a, follower, b, "async")
+    follower.kill()
+    a.await_followers(0)
+    says(once(a, own_token(600), "INCR", "count"), "dated in the future", "must survive a failover")
+    assert once(a, own_token(600), "INCR", "unlinked") == 1
+    assert once(a, own_token(), "INCR", "count") == 101
+    follower.start()
+    a.await_followers(1)
+    assert once(a, own_token(600), "INCR", "count") == 102
+    follower.kill()
+    a.await_followers(0)
+    assert once(a, own_token(900), "INCR", "count") == 103  # only the first one needs the followers
+    follower.start()
+    a.await_followers(1)
+    b.stop()
+    dabbawal("switchover", a.resp, follower.resp)
+    says(once(follower, token := own_token(1200), "INCR", "count"), PENDING)
+    b.start()
+    assert settled(follower, "DW.ONCE", token, "INCR", "count") == 104
+
+
+def restore_after_a_fast_client(a, hub, b, *command):
+    link(hub, a, b)
+    hub.set("count", 100)
+    exchange(hub, a), exchange(hub, b)
+    restores = back_up(a), back_up(hub)
+    retry = "DW.ONCE", own_token(600), *command
+    a.call(*retry)
+    await_("the write to arrive", lambda: b.call("GET", "count") == "70")
+    b.kill(), a.kill()
+    for restore in restores:
+        restore()
+    b.start()
+    says(settled(a, *retry), UNKNOWN, "Correct the wrong clock")
+    await_recovery(a)
+    says(a.restart().ask(*retry), UNKNOWN)
+    assert once(a, a.call("DW.TOKEN"), "INCR", "count") == 71
+
+
+@clock.controlled()
+def a_restore_does_not_repeat_the_write_of_a_fast_client(a, hub, b):
+    restore_after_a_fast_client(a, hub, b, "DECRBY", "count", 30)
+    clock.advance(602)
+    assert settled(a, "DW.ONCE", own_token(), "INCR", "count") == 72
+
+
+def a_restore_does_not_repeat_the_large_write_of_a_fast_client(a, hub, b):
+    restore_after_a_fast_client(a, hub, b, "MSET", "count", 70, *(word for i in range(20000) for word in (f"key:{i}", i)))
+
+
+def a_new_token_does_not_wait_after_an_automatic_failover(a, follower, b, voter, processes):
+    start_pair(a, follower, b, "async", voter, flags=Etcd(processes).start().node_flags())
+    await_failover_ready(a, follower, voter)
+    b.stop(), a.kill()
+    new = await_primary((follower, voter))
+    await_("a new token to work", lambda: once(new, own_token(), "INCR", "count") == 101)
+
+
+@clock.controlled()
 def a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new(a, follower, b, voter):
     start_pair(a, follower, b, "async", voter)
-    follower.kill(), voter.kill()
-    later = time.time() + 2  # than any estimate that the followers can make of the primary's time
-    await_("time to pass", lambda: time.time() > later)
+    kill_followers(a, follower, voter)
+    clock.advance(3)  # beyond any estimate that the followers can make of the primary's time
     retry = "DW.ONCE", own_token(), "DECRBY", "count", 30
     assert a.call(*retry) == 70
     deliver(a, b)
@@ -142,6 +209,9 @@ def a_frozen_clock_cannot_tell_the_age_of_a_token(a, b):
 
 play(a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new, a_restore_on_a_slow_clock_does_not_make_a_token_seem_new,
      a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new, a_token_from_a_fast_clock_does_not_seem_new,
+     a_token_of_a_client_on_the_same_fast_clock_does_not_seem_new, the_next_primary_knows_of_a_fast_client,
+     a_restore_does_not_repeat_the_write_of_a_fast_client, a_restore_does_not_repeat_the_large_write_of_a_fast_client,
+     a_new_token_does_not_wait_after_an_automatic_failover,
      a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new, tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected,
      tokens_work_again_once_a_cluster_with_a_fast_clock_is_forgotten, tokens_work_again_once_the_own_fast_clock_is_corrected,
      a_frozen_clock_cannot_tell_the_age_of_a_token)

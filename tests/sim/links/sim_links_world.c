@@ -103,7 +103,7 @@ static void draw_plan(struct linked_world *w) {
     w->clusters[i] =
         (struct cluster){.w = w, .index = i, .name = {(char)('A' + i)}, .has_follower = rng_percent(r, 60)};
     w->clusters[i].clock_offset_ns = ((int64_t)PICK(r, 0, 3, 5, 5, 5, 9) - 5) * 3600 * (int64_t)SEC;
-    if (links_retry(w)) w->clusters[i].clock_offset_ns = 0; /* no token may be dated in the future */
+    if (links_retry(w)) w->clusters[i].clock_offset_ns = 0; /* a token that is an hour off is refused */
     w->clusters[i].most_offset_ns = w->clusters[i].clock_offset_ns;
   }
   draw_links(w);
