@@ -127,7 +127,7 @@ int write_view_check_token(struct write_view *v, const dw_token *token) {
   const struct triggering_write w = describe(own, v->out, &v->e->conditional_writes->increments);
   const bool has_unknown_keys = !own.n && !v->out->ops && !v->has_checked_token, has_key = touches(v->e, &w);
   rc = t->ops->check_token(v, token, &v->request->need, v->attempt, has_unknown_keys || has_key);
-  return rc || !has_key || v->attempt != ATTEMPT_UNKNOWN ? rc : t->ops->use_token(v, token);
+  return rc || !has_key || v->attempt != ATTEMPT_UNKNOWN ? rc : t->ops->use_token(v, token, v->out);
 }
 
 int write_view_check_token_early(struct write_view *v, const dw_token *token, bool changes_key) {

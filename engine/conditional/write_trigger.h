@@ -45,7 +45,7 @@ struct trigger_ops {
   int (*check_token)(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt,
                      bool has_key);
   /* Follows check_token if the write changes such a key, unless the router has made the token. It can refuse too. */
-  int (*use_token)(struct write_view *, const dw_token *);
+  int (*use_token)(struct write_view *, const dw_token *, dw_batch *out);
   int (*check_reservation)(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
   /* Returns DW_CONFLICT if the sweep must leave this expired key for a later write. */
   int (*check_expiry)(struct write_view *, uint8_t ns, const void *key, size_t klen);

@@ -196,7 +196,8 @@ struct merge_source {
 };
 int merge_check_source(struct write_view *, dw_batch *out, const struct merge_source *);
 /* Stores the receipts of a merge_content if the source does not pull from this cluster. The source may lose those
- * writes before it has sent their progress. Call it after merge_incoming_progress. */
+ * writes before it has sent their progress. It also stores merge_future_token_ms. Call it after
+ * merge_incoming_progress. */
 int merge_incoming_receipts(struct write_view *, dw_batch *out, struct merge_prefixes, const struct merge_source *,
                             const struct buf *receipts);
 /* The decide functions of dw_merge_replace, dw_merge_stop_waiting, dw_merge_unlink and dw_merge_relink. The last needs

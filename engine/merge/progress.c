@@ -164,7 +164,7 @@ int merge_incoming_receipts(struct write_view *v, dw_batch *out, struct merge_pr
   struct merge *m;
   bool changed = false;
   int rc = merge_begin(v, &m);
-  if (rc) return rc;
+  if (rc || (rc = future_tokens_store(m, out))) return rc;
   const struct receipt *at = (const void *)receipts->data;
   for (size_t i = 0; i < p.count; i++) {
     struct merge_row row = merge_row_of(ROW_RECEIVED, slice_of_bytes(p.at[i]));

@@ -131,6 +131,7 @@ static int read_stored(const struct keyspace *k, struct reading *r) {
   if (rc == DW_OK) rc = get_rows(k, NS_PEER_MARKS, &PROGRESS_KEY, &r->state->progress);
   if (rc == DW_OK) rc = has_links(k, &r->state->pulls);
   if (rc == DW_OK) rc = recovery_read(k, &r->state->recovery);
+  if (rc == DW_OK && r->state->settings.count) rc = future_tokens_read(k, &r->state->future_tokens);
   if (rc == DW_OK && r->absence) rc = merge_absence_read(k, r->absence);
   return rc ? rc : get(k, NS_PEER_MARKS, &MARK_KEY, &r->mark);
 }
@@ -151,8 +152,7 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   recovery_judge(e, s);
   const struct merge_row *dropped = merge_rows_match(&s->progress, ROW_DROPPED_TIME, (struct slice){0});
   s->dropped_time = dropped ? dropped->number : 0;
-  s->future_token_ms = merge_rows_number(&s->progress, ROW_FUTURE_TOKEN);
-  merge_note_future_token(e, s->future_token_ms);
+  merge_note_future_token(e, s->future_tokens.latest_ms);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
   EACH_ROW(r, &s->settings, ROW_LINKED) {
@@ -169,7 +169,7 @@ int merge_state_read(dw_engine *e, const struct keyspace *k, struct merge_state 
 
 int merge_state_and_absence_read(dw_engine *e, struct merge_state *s, struct merge_rows *absence) {
   struct reading r = {.state = s, .absence = absence};
-  return finish_reading(e, &r, engine_at_point(e, NULL, 7, read_at_point, &r));
+  return finish_reading(e, &r, engine_at_point(e, NULL, 8, read_at_point, &r));
 }
 
 int merge_state_read_applied(dw_engine *e, struct merge_state *s) {
@@ -218,8 +218,11 @@ int merge_prepare(struct write_view *v) {
   const struct merge_origin origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
   if (merge_origin_compare(origin, m->origin)) {
     if ((rc = load_clock(m, &k))) return rc;
-    m->epoch_began_ms = engine_newest_epochs(m->engine, false).began_ms;
-    m->continues_time = cluster_time_is_continued(m->engine);
+    const struct newest_epochs epochs = engine_newest_epochs(m->engine, false);
+    m->epoch_began_ms = epochs.began_ms;
+    m->epoch_start = START_WITHOUT_PROMOTION;
+    if (epochs.promotion && epochs.promotion == epochs.restart)
+      m->epoch_start = cluster_time_is_continued(m->engine) ? START_IN_SUCCESSION : START_BY_TAKEOVER;
   }
   m->origin = origin;
   m->marked_lsn = 0;
@@ -310,10 +313,8 @@ int merge_advance_clock(struct merge *m, struct write_view *v, dw_batch *out, ui
 /* The mark of the previous origin moves into the progress before it is overwritten. */
 int merge_save_mark(struct merge *m, struct write_view *v, dw_batch *out) {
   uint8_t mark[MARK_BYTES];
-  if (m->pending_lsn) return DW_OK;
-  int rc = m->future_token_ms > m->state.future_token_ms ? recovery_store_future_token(m, out) : DW_OK;
-  if (rc || !m->wrote) return rc;
-  if (merge_origin_compare(m->state.marked, m->origin)) rc = merge_save_progress(m, out);
+  if (!m->wrote || m->pending_lsn) return DW_OK;
+  const int rc = merge_origin_compare(m->state.marked, m->origin) ? merge_save_progress(m, out) : DW_OK;
   put_u64(mark, m->origin.id);
   put_u64(mark + 8, m->marked_lsn = write_view_lsn(v));
   return rc ? rc : batch_put_in(out, NS_PEER_MARKS, &MARK_KEY, 1, mark, sizeof mark);

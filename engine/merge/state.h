@@ -42,9 +42,8 @@ enum merge_row_kind {
   /* `holder` has sent the write of `origin` at the LSN `number`, but not its progress. Unless that was its current
    * origin, `rule.cluster` is its incarnation, which may have the write without any progress for it. */
   ROW_RECEIVED = 'R',
-  ROW_LOSS = 'o',         /* this cluster last heard of more writes that it had lost in the epoch of the LSN `number` */
-  ROW_LOSS_TIME = 'O',    /* `number` is the latest time that the token of such a write can have */
-  ROW_FUTURE_TOKEN = 'F', /* `number` is the stored merge_future_token_ms */
+  ROW_LOSS = 'o',      /* this cluster last heard of more writes that it had lost in the epoch of the LSN `number` */
+  ROW_LOSS_TIME = 'O', /* `number` is the latest time that the token of such a write can have */
   ROW_CLEARED = 'C', /* `holder` only pulls `prefix`, and had no lost writes in the epoch whose first LSN is `number` */
   ROW_CONFIRMED_TIME = 'v',  /* `number` is a time that has passed on a puller's clock too (shared_time.c) */
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
@@ -150,13 +149,20 @@ struct merge_recovery {
   dw_lsn gap_lsn;   /* the origins that end after it are known to follow the loss */
 };
 
+/* See recovery/future_tokens.c. The times are in ms since the Unix epoch, or 0. */
+struct future_tokens {
+  uint64_t latest_ms;      /* the stored merge_future_token_ms */
+  uint64_t fast_client_ms; /* when this cluster last took a token that was ahead of its own time, to within an hour */
+};
+
 /* Zero-initialize it. */
 struct merge_state {
   struct merge_rows settings, progress;
   char name[DW_CLUSTER_NAME_BYTES];
   uint64_t cluster;
   struct merge_origin marked; /* the origin of the last local write to a linked key */
-  uint64_t dropped_time, future_token_ms;
+  uint64_t dropped_time;
+  struct future_tokens future_tokens;
   bool first_bytes[256]; /* those with which a linked key can begin */
   bool any_linked;
   bool pulls; /* it has a link */
@@ -198,6 +204,9 @@ struct changed_fields {
   enum collection_operation did; /* 0 if nothing has changed */
 };
 
+/* A promotion is a succession if cluster_time_is_continued, and otherwise a takeover. */
+enum epoch_start { START_WITHOUT_PROMOTION, START_IN_SUCCESSION, START_BY_TAKEOVER };
+
 /* Only the holder of the log role uses this, except for `upkeep`, `tasks` and the fields after them.
  * A worker has a copy of its own (worker.c). */
 struct merge {
@@ -206,10 +215,10 @@ struct merge {
   struct merge_state state;
   struct merge_origin origin;
   struct hybrid_clock clock;
-  uint64_t epoch_began_ms; /* in the leader: when `origin` began, since the Unix epoch */
-  bool continues_time;     /* in the leader: cluster_time_is_continued at its first decision in that epoch */
-  dw_lsn marked_lsn;       /* of its last write since `state` was read, or 0 */
-  uint64_t sale_waited_ns; /* when a sale last began or went on to wait for stock */
+  uint64_t epoch_began_ms;      /* in the leader: when `origin` began, since the Unix epoch */
+  enum epoch_start epoch_start; /* in the leader */
+  dw_lsn marked_lsn;            /* of its last write since `state` was read, or 0 */
+  uint64_t sale_waited_ns;      /* when a sale last began or went on to wait for stock */
   bool warned_of_reservations;
   bool wrote;                    /* the current write has used its dot */
   bool sells;                    /* on a worker: the write takes `bounded` stock */
@@ -274,8 +283,7 @@ int merge_note_known(struct merge *, dw_batch *out, uint64_t cluster, uint64_t t
 /* Gives all later writes at least this time, also after a restart or a failover. */
 int merge_advance_clock(struct merge *, struct write_view *, dw_batch *out, uint64_t to_ms);
 int merge_forget_mark(struct merge *, dw_batch *out); /* the caller has saved it in the progress */
-/* Logs the LSN of a write that has called merge_writer_of, and a new merge_future_token_ms. Call it once, at the end.
- */
+/* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
 int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
 
 void merge_free_buffers(struct merge *); /* those that a worker's copy has too */

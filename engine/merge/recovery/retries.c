@@ -10,55 +10,13 @@
 #include "engine/txn/token_mark.h"
 #include "wal/base/service/clock.h"
 
-/* ---- tokens that are dated in the future ----------------------------------------------------------- */
-
-#define TOKEN_SKEW_MS 1000u /* any token may be this far ahead, so all comparisons allow for it */
-
-uint64_t merge_future_token_ms(dw_engine *e) {
-  return atomic_load(&merge_of(e)->future_token_ms);
-}
-
-void merge_note_future_token(dw_engine *e, uint64_t ms) {
-  uint_fast64_t known = merge_future_token_ms(e);
-  while (known < ms && !atomic_compare_exchange_weak(&merge_of(e)->future_token_ms, &known, ms)) continue;
-}
-
-/* Returns how far the token of a write that a failover has lost can be ahead of that write. */
-static uint64_t possible_lead_ms(const struct merge *m) {
-  const uint64_t known_ms = m->state.future_token_ms;
-  return known_ms && known_ms + DW_MAX_ABSENCE_MS > m->epoch_began_ms ? TOKEN_AHEAD_MS : TOKEN_SKEW_MS;
-}
-
-/* A later primary must know that there are such tokens, so no failover may lose the write of the first one. A restore
- * still can, so the links pass on the token's time. It is rounded up, so that it is stored only once a second. */
-int recovery_use_token(struct write_view *v, const dw_token *t) {
-  dw_engine *e = write_view_engine(v);
-  const uint64_t made_ms = token_ms(t->bytes), now_ms = write_view_now_ms(v), slowest_ms = merge_slowest_ms(e, now_ms);
-  const bool is_first = merge_of(e)->state.future_token_ms + TOKEN_AHEAD_MS < now_ms;
-  const int rc = is_first && made_ms > now_ms + TOKEN_SKEW_MS ? write_view_require_failover_safety(v) : DW_OK;
-  if (rc) return dw_fail_prefix(rc, "the token is dated in the future");
-  if (made_ms > (slowest_ms ? slowest_ms : now_ms) + TOKEN_SKEW_MS)
-    merge_note_future_token(e, made_ms - made_ms % TOKEN_SKEW_MS + TOKEN_SKEW_MS);
-  return DW_OK;
-}
-
-int recovery_store_future_token(struct merge *m, dw_batch *out) {
-  m->state.future_token_ms = merge_future_token_ms(m->engine);
-  const int rc = merge_store_time(m, ROW_FUTURE_TOKEN, m->state.future_token_ms);
-  return rc ? rc : merge_save_progress(m, out);
-}
-
-/* Returns the latest time that the token of a lost write can have. A token that is further ahead is refused anyway. */
-static uint64_t latest_token_ms(dw_engine *e, uint64_t now_ms) {
-  return greatest(now_ms + TOKEN_SKEW_MS, least(merge_future_token_ms(e), now_ms + TOKEN_AHEAD_MS));
-}
-
 /* ---- losses ---------------------------------------------------------------------------------------- */
 
 int recovery_record_loss(struct merge *m, struct write_view *v, bool *changed) {
   const dw_lsn epoch_start = greatest(engine_newest_epochs(m->engine, false).restart, (dw_lsn)1);
   const struct merge_row lsn = {.kind = ROW_LOSS, .number = epoch_start};
-  const struct merge_row time = {.kind = ROW_LOSS_TIME, .number = latest_token_ms(m->engine, merge_write_ms(v))};
+  const struct merge_row time = {.kind = ROW_LOSS_TIME,
+                                 .number = future_tokens_latest_ms(m->engine, merge_write_ms(v))};
   const int rc = merge_rows_raise(&m->state.progress, &lsn, changed);
   return rc ? rc : merge_rows_raise(&m->state.progress, &time, changed);
 }
@@ -82,7 +40,7 @@ uint64_t recovery_corrected_loss_ms(dw_engine *e, const struct merge_state *s) {
   const bool asks_others = loss_ms != UINT64_MAX && recovery_knows_other_cluster(s);
   const uint64_t now_ms = greatest(env_wall_ms(engine_env(e)), asks_others ? merge_fastest_ms(e) : 0);
   if (loss_ms <= now_ms) return 0;
-  const uint64_t latest_ms = latest_token_ms(e, now_ms);
+  const uint64_t latest_ms = future_tokens_latest_ms(e, now_ms);
   return loss_ms > latest_ms + LINKED_CLOCK_MAX_OFFSET_MS ? latest_ms : 0;
 }
 
@@ -172,11 +130,12 @@ int recovery_check_token(struct write_view *v, const dw_token *t, const struct b
   if (precedes_loss(v, made_ms, epoch_end))
     return refuse(e, loss_time(s) > write_view_now_ms(v) + LINKED_CLOCK_MAX_OFFSET_MS);
   if (!is_linked) return DW_OK;
-  const bool is_old =
-      made_ms <= m->epoch_began_ms + possible_lead_ms(m) || epoch_end != UINT64_MAX || attempt == ATTEMPT_REPEAT;
+  const bool is_old = made_ms <= m->epoch_began_ms + future_tokens_lead_ms(m) || m->epoch_start == START_BY_TAKEOVER ||
+                      epoch_end != UINT64_MAX || attempt == ATTEMPT_REPEAT;
   if ((is_old || recovery_is_unfinished(s)) && recovery_awaits_others(e, s, all_keys)) return await_others(e);
   /* Without links, this cluster gets neither lost writes nor a confirmation. */
-  const dw_lsn loss = is_old || s->pulls ? last_possible_loss(e, need, !is_old && m->continues_time) : 0;
+  const dw_lsn loss =
+      is_old || s->pulls ? last_possible_loss(e, need, !is_old && m->epoch_start == START_IN_SUCCESSION) : 0;
   return lacks_confirmation(e, loss, all_keys, is_old) ? await_others(e) : DW_OK;
 }
 

@@ -8,7 +8,7 @@ from linked import back_up, deliver, exchange, link, set_up
 from nodes import dabbawal, start_cluster
 from processes import eventually
 
-PENDING, UNKNOWN = "a linked cluster may have an earlier", "the outcome of any earlier attempt is unknown"
+PENDING, UNKNOWN = "a linked cluster may have an earlier attempt", "the outcome of any earlier attempt is unknown"
 
 
 def once(node, token, *command):

@@ -197,6 +197,7 @@ def a_retry_waits_while_a_puller_has_the_lost_write(a, follower, b, voter):
     eventually("the finding", lambda: findings(b), lambda found: "link-diverged" in found)
     says(follower.ask(*retry), PENDING)
     assert once(follower, follower.call("DW.TOKEN"), "INCR", "count") == 101
+    says(once(follower, own_token(60), "INCR", "count"), PENDING)  # the former primary may have run until now
     dabbawal("link", "add", follower.resp, b.name, b.resp)
     says(settled(follower, *retry), UNKNOWN)
     await_replies((follower, b), ["GET count"], ["71"])

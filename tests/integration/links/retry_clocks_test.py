@@ -30,7 +30,7 @@ def a_restore_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
     router = Router(processes, restore()).start("--timeout", "1s")
     says(a.ask(*retry), PENDING)
     says(router.ask(*retry), PENDING)
-    assert router.call("INCR", "count") == 101
+    assert router.restart("--timeout", "50s").call("INCR", "count") == 101
     assert once(a, a.call("DW.TOKEN"), "INCR", "count") == 102
     b.start()
     says(settled(a, *retry), UNKNOWN)
@@ -95,6 +95,29 @@ def the_next_primary_knows_of_a_fast_client(a, follower, b):
     says(once(follower, token := own_token(1200), "INCR", "count"), PENDING)
     b.start()
     assert settled(follower, "DW.ONCE", token, "INCR", "count") == 104
+
+
+def a_fast_client_of_another_cluster_does_not_count_as_known(a, follower, b):
+    start_pair(a, follower, b, "async")
+    assert once(b, own_token(600), "INCR", "count") > 0
+    deliver(b, a)
+    follower.kill()
+    a.await_followers(0)
+    says(once(a, own_token(600), "INCR", "count"), "dated in the future", "must survive a failover")
+
+
+def a_token_from_a_clock_that_was_far_ahead_does_not_prolong_a_later_refusal(a, b):
+    link(a, b)
+    restore = back_up(a)
+    b.stop().env = faked_clock(FAKETIME="+1d")
+    deliver(a, b.start())
+    once(b, b.call("DW.TOKEN"), "INCR", "count")
+    b.stop().env = None
+    b.start()
+    a.call("INCR", "count")
+    deliver(a, b)
+    await_recovery(restore())
+    await_("a new token to work", lambda: once(a, own_token(), "INCR", "count") == 3)
 
 
 def restore_after_a_fast_client(a, hub, b, *command):
@@ -211,7 +234,8 @@ play(a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new, a_restore_o
      a_rebuild_on_a_slow_clock_does_not_make_a_token_seem_new, a_token_from_a_fast_clock_does_not_seem_new,
      a_token_of_a_client_on_the_same_fast_clock_does_not_seem_new, the_next_primary_knows_of_a_fast_client,
      a_restore_does_not_repeat_the_write_of_a_fast_client, a_restore_does_not_repeat_the_large_write_of_a_fast_client,
-     a_new_token_does_not_wait_after_an_automatic_failover,
+     a_new_token_does_not_wait_after_an_automatic_failover, a_fast_client_of_another_cluster_does_not_count_as_known,
+     a_token_from_a_clock_that_was_far_ahead_does_not_prolong_a_later_refusal,
      a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new, tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected,
      tokens_work_again_once_a_cluster_with_a_fast_clock_is_forgotten, tokens_work_again_once_the_own_fast_clock_is_corrected,
      a_frozen_clock_cannot_tell_the_age_of_a_token)
