@@ -267,7 +267,7 @@ endif()
 
 # These two also work beside a sanitizer, and in programs without one, so they do not get the build's flags.
 foreach(name clock stalls)
-  add_library(dw${name} SHARED support/${name}.c)
+  add_library(dw${name} SHARED preload/${name}.c)
   target_compile_definitions(dw${name} PRIVATE _GNU_SOURCE)
   target_link_libraries(dw${name} PRIVATE ${CMAKE_DL_LIBS})
 endforeach()

@@ -83,7 +83,7 @@ bool timely(bool as_expected, const char *fmt, ...) {
   va_end(ap);
   const unsigned long long stall_ms = disk_wait_us() / 1000;
   if (stall_ms < STALL_MS || ++excused > EXCUSED_MAX) give_up("%s (longest stall: %llu ms)", what, stall_ms);
-  printf("not judged, because the machine stalled for %llu ms: %s\n", stall_ms, what);
+  printf("skipped: one check, because the machine stalled for %llu ms: %s\n", stall_ms, what);
   return false;
 }
 

@@ -1,4 +1,4 @@
-/* libdwclock.so, for LD_PRELOAD: adds the seconds in the file $DW_CLOCK to the wall clock (clock.py). Unlike
+/* libdwclock.so, for LD_PRELOAD: adds the seconds in the file $DW_CLOCK to the wall clock (support/clock.py). Unlike
  * libfaketime, it works with the sanitizers, and all processes see a step at once. */
 #include <dlfcn.h>
 #include <fcntl.h>

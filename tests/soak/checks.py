@@ -1,6 +1,7 @@
 """The checks that follow each step, and the check of the status during a fault. Each workload checks its own data."""
 
 import glob
+import functools
 import json
 import os
 import time
@@ -142,8 +143,14 @@ def verify_erased(name, place, text):
 
 def other_clusters_are_named(region, report):
     """An erasure does not reach the backups of the clusters from before a restore, so its report must list them."""
+    def complete_report():
+        again = json.loads(region.cli("erasure", "status", PRIMARY, report["id"], "--json"))
+        need(not again["archive_error"], again["archive_error"])
+        return again
+    if report["archive_error"]:
+        report = region.world.until("a list of the archive", complete_report)
     named = {cluster["cluster_id"] for cluster in report.get("other_clusters", ())}  # the last release has no such list
-    verify(STATUS, named == set(region.earlier_clusters) or report["archive_error"],
+    verify(STATUS, named == set(region.earlier_clusters),
            f"an erasure names the other clusters {sorted(named)}, but the archive has {region.earlier_clusters}")
 
 
@@ -158,6 +165,10 @@ def open_erasures(world):
     return [erasure for region in world.regions for erasure in (region.status()["erasures"] or {"list": []})["list"]]
 
 
+def feed_of_log(region, prefix):
+    return region.cli("feed", PRIMARY, "--from", region.status()["oldest_lsn"], "--no-follow", "--prefix", prefix)
+
+
 def search_for_erased(world):
     """Call this once all erasures are complete."""
     name, world.purging = world.purging, None
@@ -166,6 +177,7 @@ def search_for_erased(world):
             verify_erased(name, f"the log of {node.name}", region.insist("wal", "dump", node.dir, "--values"))
         for prefix in (name, LINKED + name):  # the feed fails if the log and the archive do not begin at 0, as after a restore
             verify_erased(name, "the feed", region.insist("feed", PRIMARY, "--from", 0, "--no-follow", "--prefix", prefix, codes=(0, 1)))
+            verify_erased(name, "the feed of the log", world.until("the feed of the log", functools.partial(feed_of_log, region, prefix)))
         for erasure in json.loads(region.insist("erasure", "list", PRIMARY, "--json")):
             if erasure["id"] in region.unpurged:
                 removed_nodes_are_named(region, erasure, region.unpurged.pop(erasure["id"]))

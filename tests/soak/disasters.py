@@ -4,7 +4,7 @@ import shutil
 import time
 
 from actions import restore_options
-from checks import accept_reported_loss, await_shop_writes, waits_for_puller
+from checks import accept_reported_loss, await_shop_writes, status_tells_the_truth, waits_for_puller
 from clients import pause, resume
 from nodes import run
 from schedule import step
@@ -36,6 +36,7 @@ def promote(world, region, node, *flags):
     def once():
         if not any(status["writable"] for status in region.statuses().values()):
             region.cli("promote", node.address, *flags)
+    status_tells_the_truth(world, region)
     world.until(f"the promotion of {node.name}", once)
 
 

@@ -49,7 +49,7 @@ void cluster_init(struct cluster *c) {
     n->opt.node_id = (uint64_t)i + 1;
     n->opt.listen = i == 0 ? n->listen : NULL;
     n->opt.heartbeat_ms = 50;
-    n->opt.peer_timeout_ms = 3000;
+    n->opt.peer_timeout_ms = 60000;
     n->opt.block_cache_bytes = 4u << 20;
     n->opt.memtable_bytes = 4u << 20;
     n->opt.segment_bytes = 1u << 20;

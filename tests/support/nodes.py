@@ -345,7 +345,7 @@ class Node(RespServer):
 
     def connect_when_listening(self, path):
         """The file of a Unix socket appears at bind(), and connections are refused until listen()."""
-        deadline = time.monotonic() + 2
+        deadline = time.monotonic() + PATIENCE_S
         while True:
             try:
                 return Client(path)

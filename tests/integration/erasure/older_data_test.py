@@ -228,8 +228,8 @@ def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
     erase(clone, "customer")
     await_complete(clone)
     dabbawal("declare-copy", primary.resp)  # begins an epoch after the erasure, as the stray's higher epoch would
-    for clock in ("+0", "-1h", "+1h"):
-        stray.stop().env = faked_clock(FAKETIME=clock)
+    for shift in ("+0", "-1h", "+1h"):
+        stray.stop().env = faked_clock(FAKETIME=shift)
         stray.start("--node-id", 2, "--primary", primary.listen)
         await_("the refusal", lambda: "refused" in stray.log()[stray.log_start:])
         primary.set("other", "new")

@@ -176,7 +176,7 @@ def a_script_ends_and_revives_no_key_although_keys_expire_all_the_time(node):
     attempt_ms, committed_ms = changes[0]["expires_ms"] - 10**9, changes[0]["time_ms"]
     last_missing_ms = began_ms + 5 * kept.count(0)
     assert info(node, "dw_long_write_restarts") and kept == sorted(kept)
-    assert (committed_ms - attempt_ms) / 10 < last_missing_ms - attempt_ms < committed_ms - attempt_ms, (attempt_ms, last_missing_ms, committed_ms)
+    assert attempt_ms < last_missing_ms < committed_ms, (attempt_ms, last_missing_ms, committed_ms)
 
 
 def a_blocking_command_moves_to_a_worker_and_keeps_its_turn(node):

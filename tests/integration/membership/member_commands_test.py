@@ -11,6 +11,11 @@ from processes import HOST, PATIENCE_S, await_, eventually, free_ports
 from scenes import leave_in_doubt, play, pretender, refusal, says, with_status
 
 
+def answer_in_time(*words):
+    """Returns the node's refusal of a command with a short timeout. The tool gives up first if the node stalls."""
+    return eventually("the node's answer", lambda: dabbawal(*words, code=1), lambda text: "has not answered within" not in text)
+
+
 def states(node):
     return {m["name"] or m["address"]: m["state"] for m in node.status()["membership"]["members"]}
 
@@ -86,7 +91,7 @@ def one_node_grows_to_three(n1, n2, n3):
     says(dabbawal("member", "add", n2.resp, n2.listen), "is already a voter")
 
     dabbawal("member", "add", n2.resp, n3.listen, "--no-wait")
-    says(dabbawal("member", "add", n2.resp, n3.listen, "--timeout", "100ms", code=1),
+    says(answer_in_time("member", "add", n2.resp, n3.listen, "--timeout", "100ms"),
          "has answered the primary", "Check that the node runs", f"dabbawal member remove {n2.address} {n3.peer}")
     says(dabbawal("status", n1.resp), "2 voters, 1 learner", f"at {n3.peer} is a learner")
     assert [n1.metric(f"membership_{name}") for name in ("voters", "learners", "pending")] == [[2], [1], [0]]
@@ -144,14 +149,16 @@ def changes_need_the_admin_permission(n1):
 
 def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
     start_sync((n1, n2, n3))
+    says(dabbawal("member", "set", n1.resp, "n3", f"address={n2.listen}", code=1), "swapped addresses")
     dabbawal("cluster", "set", n1.resp, "acks=2")
     await_("an idle log", lambda: (s := n1.status())["written_lsn"] == s["commit_lsn"])
     n3.freeze()
-    says(dabbawal("member", "set", n1.resp, "n2", "priority=1", "--timeout", "1s", code=1), "The outcome is unknown")
+    eventually("a change that is logged within its timeout", lambda: dabbawal("member", "set", n1.resp, "n2", "priority=1", "--timeout", "1s", code=1),
+               lambda text: "The outcome is unknown" in text)
     audited(n1, event="membership", what="priority 1", why="in doubt")
     says(dabbawal("member", "list", n1.resp), "CHANGE PENDING")
     assert n1.metric("membership_pending") == [1]
-    says(dabbawal("member", "set", n1.resp, "n2", "priority=2", "--timeout", "100ms", code=1), "LOCKED", "--force")
+    says(answer_in_time("member", "set", n1.resp, "n2", "priority=2", "--timeout", "100ms"), "LOCKED", "--force")
     audited(n1, event="membership", what="priority 2", why="refused")
     n3.thaw()
     await_("the commit", lambda: n1.metric("membership_pending") == [0])
@@ -170,8 +177,7 @@ def a_forced_change_says_what_it_still_waits_for(n1, n2, n3):
     n2.freeze()
     n3.freeze()
     leave_in_doubt(n1)
-    eventually("the node's answer within the timeout", lambda: dabbawal("member", "remove", n1.resp, "n2", "--force", "--timeout", "1s", code=1),
-               lambda text: "remove them with --force too" in text)
+    says(answer_in_time("member", "remove", n1.resp, "n2", "--force", "--timeout", "1s"), "remove them with --force too")
     dabbawal("member", "remove", n1.resp, "n3", "--force")
     assert states(n1) == {"n1": "voter"}
 
@@ -181,7 +187,6 @@ def a_voter_with_a_wrong_address_cannot_vote(n1, n2, n3):
         return n1.status()["failover"]
     start_sync((n1, n2, n3), "--peer-timeout", "1s")
     (unused,) = free_ports(1)
-    says(dabbawal("member", "set", n1.resp, "n3", f"address={n2.listen}", code=1), "swapped addresses")
     await_("the change", lambda: tool("member", "set", n1.resp, "n3", f"address={unused}").returncode == 0)
     await_("the warning", lambda: f"n3 is unavailable ({HOST}:{unused})" in failover() and all(f["state"] == "streaming" for f in n1.status()["followers"]))
     await_("the correction", lambda: tool("member", "set", n1.resp, "n3", f"address={n3.listen}").returncode == 0)
@@ -344,8 +349,8 @@ def reduced_protection_is_shown_and_wait_counts_no_absent_follower(n1, n2):
     says(dabbawal("member", "set", n1.resp, "n1", "region=poona", code=1), "no voter would be in a region that is in sync")
     for mode in ("REGIONS", 1), ("SYNC", 1):
         client.execute_command("DW.MODE", *mode, "TIMEOUT", 100)
-        refusal(client, "SET", "far", 1)
-        refusal(client, "EVAL", "return redis.call('INCR', KEYS[1])", 1, "count")
+        for write in ("SET", "far", 1), ("EVAL", "return redis.call('INCR', KEYS[1])", 1, "count"):
+            assert refusal(client, *write).startswith(("NOREPLICAS", "TIMEOUT", "INDOUBT")), write
         merged = client.pipeline(transaction=False).execute_command("DW.MODE", *mode, "TIMEOUT", 100).incr("count").incr("count")
         assert all(isinstance(reply, Exception) for reply in merged.execute(raise_on_error=False)[1:])
 

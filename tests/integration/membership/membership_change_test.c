@@ -141,6 +141,7 @@ START_TEST(the_primary_is_removed_from_its_successor) {
   FAILS(dw_member_remove(n2->e, "n3", &patient), DW_READ_ONLY, "primary");
   const int rc = dw_member_remove(n2->e, "n1", &patient);
   ck_assert_int_eq(status(n2)->role, DW_PRIMARY);
+  ck_assert_msg(rc == DW_OK || rc == DW_NOT_ENOUGH_FOLLOWERS, "%s", dw_last_error());
   if (rc) CHANGE(dw_member_remove(n2->e, "n1", &patient)); /* on a slow machine, n3 connects too late */
   ck_assert_uint_eq(members(n2)->count, 2);
   AWAIT("n1 learns of its removal", members(n1)->removed);

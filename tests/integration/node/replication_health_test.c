@@ -301,7 +301,10 @@ START_TEST(a_quick_restart_of_a_follower_raises_no_alarm_in_the_log) {
   await_failover(p, " is unavailable");
   node_open(f1);
   await_failover(p, "ready");
-  ck_assert(now_ms() - begin > 2500 || !node_logged(p, "failover:")); /* on a busy machine it was no quick one */
+  if (now_ms() - begin > 2500)
+    puts("skipped: the machine was too busy for a quick restart");
+  else
+    ck_assert(!node_logged(p, "failover:"));
 }
 END_TEST
 

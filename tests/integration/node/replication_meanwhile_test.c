@@ -291,6 +291,7 @@ static void cut_link(void *arg) {
 
 /* It is fenced, and has nothing that the new primary lacks: nobody needs to be asked. */
 START_TEST(a_primary_that_handed_over_follows_also_if_nobody_tells_it_that_the_epoch_has_begun) {
+  p->opt.peer_timeout_ms = 3000; /* it then looks for its successor */
   node_open(p);
   node_open(f2);
   proxy = proxy_start(p->port);

@@ -58,7 +58,7 @@ def no_write_waits_for_it_to_apply_however_short_the_delay(p, f):
     follow(f, p, "--apply-delay", "1ms")
     client = p.client()
     client.execute_command("DW.MODE", "SYNC", 1, "APPLIED", "TIMEOUT", 1000)
-    refusal(client, "SET", "k", "v")
+    assert refusal(client, "SET", "k", "v").startswith(("NOREPLICAS", "TIMEOUT", "INDOUBT"))
     f.await_lsn("applied_lsn", p.set("k", "v"))
 
 
@@ -92,17 +92,14 @@ def it_acknowledges_is_well_and_gets_no_readers(p, f, other):
 
 def it_does_not_go_looking_for_a_primary(p, relay, f):
     """Who takes itself for lost asks its peers, and leaves its relay for the primary."""
-    quick = ("--heartbeat", "50", "--peer-timeout", "2s")
+    quick = ("--heartbeat", "50", "--peer-timeout", "4s")
     p.start(*quick)
     follow(relay, p, *quick)
     follow(f, relay, *HOUR, *quick, "--peers", f"{p.peer},{relay.peer}")
     await_("its data is confirmed", lambda: f.status()["staleness_ms"] is not None)
     f.await_lsn("commit_lsn", p.set("k", "v"))
-    await_("its data is older than two time-outs", lambda: (age := f.status()["staleness_ms"]) is None or age > 4000)
-    if "received nothing from" in p.log() + f.log() + relay.log():
-        skip("the machine stalled for longer than --peer-timeout, so the follower was right to look for a primary")
-    else:
-        assert "the primary of epoch" not in f.log()
+    await_("its data is older than two time-outs", lambda: (age := f.status()["staleness_ms"]) is None or age > 8000)
+    assert "the primary of epoch" not in f.log()
 
 
 def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):

@@ -179,15 +179,15 @@ def refused_writes_keep_their_order(processes):
     for prefix, mode in (("", "async"), ("pay:", "sync")):
         assert client.execute_command("DW.POLICY", "SET", "PREFIX", prefix, f"mode={mode}")
 
-    # An endless script holds up the log, and the first write times out in the queue while the second still waits.
+    # An endless script locks the key, so the first write times out again and again while the second is sent.
     c = Raw(router).send("DW.MODE ASYNC TIMEOUT 200", "SET ready 1").expect("+OK", "+OK")
-    endless = Raw(primary).send("EVAL 'while true do end' 0")
-    time.sleep(0.05)
+    endless = Raw(primary).send("""EVAL 'redis.call("LLEN", KEYS[1]) while true do end' 1 queued""")
+    await_("the script to run", lambda: "dw_long_writes_running:1" in primary.call("INFO"))
     c.send("RPUSH queued a")
-    time.sleep(0.15)
+    await_("the timeout", lambda: router.status()["retries"])
+    retries = router.status()["retries"]
     c.send("RPUSH queued b")
-    until = time.monotonic() + 0.3  # on a busy machine, the script may have started too late to delay the writes
-    await_("the timeout", lambda: router.status()["retries"] or time.monotonic() > until)
+    await_("another timeout", lambda: router.status()["retries"] > retries)
     await_("the script to be stopped", lambda: primary.ask("SCRIPT", "KILL") == "OK")
     endless.expect("-")
     c.expect(":1", ":2")

@@ -277,7 +277,8 @@ def a_learner_and_a_pending_change(p, page):
     page.shows("#membership", "2 voters, 1 learner", "Node n2", f"{HOST}:{unused}")
     assert "pending" not in page.text("#membership")
     voter.freeze()
-    primary.ask("DW.MEMBER", "SET", "n2", "priority", 7, "TIMEOUT", 200)
+    await_("a change that is logged within its timeout",
+           lambda: primary.ask("DW.MEMBER", "SET", "n2", "priority", 7, "TIMEOUT", 200) and primary.metric("membership_pending") == [1])
     page.shows("#membership", "Change pending")
     page.look("membership")
     page.leave()

@@ -12,6 +12,7 @@ import sys
 import tempfile
 import threading
 import time
+import unittest
 
 import redis
 
@@ -301,7 +302,7 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
         tables = "".join(line for line in example.__doc__.splitlines() if "CREATE TABLE" in line)
         example.postgres(f"{tables} INSERT INTO accounts VALUES ('bob', 0)")
         node.redis.set("alice", 100)
-        with contextlib.suppress(redis.ResponseError):
+        with unittest.TestCase().assertRaisesRegex(redis.ResponseError, "not enough money"):
             example.main([address(node), "transfer", "alice", "bob", "101"])
         assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["0"], "a refused payment has left a lock"
         # The requests are: an id, the two prepares, the decision, PostgreSQL's commit, and the confirmation.

@@ -108,8 +108,20 @@ static bool holds_log_for_two_writers(void) {
   return sleeps;
 }
 
+static atomic_uint_fast64_t skipped_ns;
+
+static uint64_t mono_ns(struct env *env) {
+  return env_posix()->ops->mono_ns(env) + skipped_ns;
+}
+
 static void setup(void) {
+  static struct env_ops ops;
+  static struct env env = {&ops};
   engine_fixture_start();
+  ops = *env_posix()->ops;
+  ops.mono_ns = mono_ns;
+  config.env = &env;
+  skipped_ns = 0;
   options.durability = DW_DURABILITY_OS;
   options.ack_timeout_ms = 60000;
   open_engine();
@@ -134,13 +146,14 @@ END_TEST
 
 START_TEST(it_keeps_its_place_among_the_writes_of_its_thread_and_outlasts_its_timeout) {
   struct writer w = {.name = 'w', .keys = {"a", "b"}, .rc = PENDING}, clock = {.name = 'c', .keys = {"c", "d"}};
-  const dw_write_options brief = {.timeout_ms = 500};
+  const dw_write_options brief = {.timeout_ms = 60000};
   atomic_int later = PENDING;
   OK(conditional_write_async(e, &brief, NULL, &(struct conditional_write){decide, &w}, false, answered, &w.rc));
   OK(put_async(&brief, "later", answered, &later));
   AWAIT("the gate", w.arrivals);
   clock.keys[0] = "a";
-  clock.timeout_ms = 2 * brief.timeout_ms;
+  clock.timeout_ms = 50; /* its end shows that the engine has looked at the deadlines */
+  skipped_ns += 2000000ull * brief.timeout_ms;
   begin(&clock);
   ck_assert_int_eq(finish(&clock), DW_TIMEOUT);
   expect("later", NULL);
