@@ -119,7 +119,7 @@ static bool touches(const dw_engine *e, const struct triggering_write *w) {
   return ops->touches(e, w->own.body, w->own.body_bytes) || ops->touches(e, w->decided.body, w->decided.body_bytes);
 }
 
-int write_view_check_token(struct write_view *v, const dw_token *token) {
+static int check_token(struct write_view *v, const dw_token *token, bool uses) {
   const struct write_trigger *t = engine_write_trigger(v->e);
   struct slice own = {0};
   int rc = t->in_use ? write_view_batch(v, &own.data, &own.n) : DW_OK;
@@ -127,7 +127,15 @@ int write_view_check_token(struct write_view *v, const dw_token *token) {
   const struct triggering_write w = describe(own, v->out, &v->e->conditional_writes->increments);
   const bool has_unknown_keys = !own.n && !v->out->ops && !v->has_checked_token, has_key = touches(v->e, &w);
   rc = t->ops->check_token(v, token, &v->request->need, v->attempt, has_unknown_keys || has_key);
-  return rc || !has_key || v->attempt != ATTEMPT_UNKNOWN ? rc : t->ops->use_token(v, token, v->out);
+  return rc || !uses || !has_key || v->attempt != ATTEMPT_UNKNOWN ? rc : t->ops->use_token(v, token, v->out);
+}
+
+int write_view_check_token(struct write_view *v, const dw_token *token) {
+  return check_token(v, token, false);
+}
+
+int write_view_use_token(struct write_view *v, const dw_token *token) {
+  return check_token(v, token, true);
 }
 
 int write_view_check_token_early(struct write_view *v, const dw_token *token, bool changes_key) {

@@ -89,8 +89,11 @@ int write_view_check_waiting(struct write_view *, const void *key, size_t klen);
  * may bring back an earlier attempt without its record: with DW_TIMEOUT while it does not know yet, and otherwise with
  * DW_STALE or DW_UNSUPPORTED. A write that changes only keys that never had the trigger is exempt. */
 int write_view_check_token(struct write_view *, const dw_token *);
-/* The same before the write is decided. `changes_key` says whether an earlier attempt may have changed a key with the
- * trigger. */
+/* The same for a write that goes on to record the token. It can add an operation to `out`, and also has the errors of
+ * write_view_require_failover_safety. */
+int write_view_use_token(struct write_view *, const dw_token *);
+/* Like write_view_check_token, before the write is decided. `changes_key` says whether an earlier attempt may have
+ * changed a key with the trigger. */
 int write_view_check_token_early(struct write_view *, const dw_token *, bool changes_key);
 /* In the leader, before a reservation of the counter ends. It returns DW_TIMEOUT while the module may bring back an
  * earlier end, and has the effect and the errors of write_view_require_failover_safety if that must not happen. */

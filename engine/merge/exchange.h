@@ -72,10 +72,10 @@ struct linked_time merge_time(dw_engine *, uint64_t wall_ms);
 void merge_note_puller_time(dw_engine *, uint64_t puller, uint64_t own_ms);
 /* Stops counting a cluster as a slow clock, until its time is noted again. Any thread. */
 void merge_forget_time(dw_engine *, uint64_t source);
-/* The latest time of any idempotency token that was dated in the future when a write used it in a linked cluster, or 0.
- * A source reads it after the records that it sends, and the puller notes it before it merges them. Any thread. */
-uint64_t merge_future_token_ms(dw_engine *);
-void merge_note_future_token(dw_engine *, uint64_t ms);
+/* A time that no idempotency token of a write to a linked key has exceeded in any cluster, or 0. A source reads it
+ * after the records that it sends, and the puller notes it before it merges them. Any thread. */
+uint64_t merge_latest_token_ms(dw_engine *);
+void merge_note_token_time(dw_engine *, uint64_t ms);
 /* Returns the time by which this cluster expires keys. It stays ahead of a wall clock that has been set back. */
 uint64_t merge_own_ms(dw_engine *);
 
@@ -196,7 +196,7 @@ struct merge_source {
 };
 int merge_check_source(struct write_view *, dw_batch *out, const struct merge_source *);
 /* Stores the receipts of a merge_content if the source does not pull from this cluster. The source may lose those
- * writes before it has sent their progress. It also stores merge_future_token_ms. Call it after
+ * writes before it has sent their progress. It also stores merge_latest_token_ms. Call it after
  * merge_incoming_progress. */
 int merge_incoming_receipts(struct write_view *, dw_batch *out, struct merge_prefixes, const struct merge_source *,
                             const struct buf *receipts);

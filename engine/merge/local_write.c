@@ -308,7 +308,7 @@ const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY
                                           .check_increment = check_key_increment,
                                           .may_refund = recovery_may_refund,
                                           .check_token = recovery_check_token,
-                                          .use_token = future_tokens_note,
+                                          .use_token = token_times_note,
                                           .check_reservation = recovery_check_reservation,
                                           .run = add_records,
                                           .owns_op = owns_op,

@@ -2,14 +2,16 @@
 #include "engine/core/access.h"
 #include "engine/merge/recovery/recovery.h"
 
-static int learn_name(struct merge_state *s, struct merge_row name, uint64_t now_ms, bool *changed) {
+static int learn_name(struct merge *m, struct merge_row name, uint64_t now_ms, bool *changed) {
+  struct merge_state *s = &m->state;
   if (name.holder == s->cluster) return DW_OK;
   EACH_ROW(r, &s->progress, ROW_NAME)
   if (r->holder == name.holder) return DW_OK;
   name.number = 0;
   name.origin.id = now_ms;
   *changed = true;
-  return merge_rows_add(&s->progress, &name);
+  const int rc = recovery_note_join(m);
+  return rc ? rc : merge_rows_add(&s->progress, &name);
 }
 
 int merge_note_known(struct merge *m, dw_batch *out, uint64_t cluster, uint64_t time_ms) {
@@ -28,7 +30,7 @@ int merge_incoming_names(struct write_view *v, dw_batch *out, const struct merge
   int rc = merge_begin(v, &m);
   if (rc == DW_OK) rc = recovery_notice_earlier_life(m, v, out, &source->rows, &changed);
   EACH_ROW(r, &source->rows, ROW_NAME)
-  if (rc == DW_OK) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
+  if (rc == DW_OK) rc = learn_name(m, *r, merge_write_ms(v), &changed);
   if (changed) m->trigger->loaded = false;
   return rc || !changed ? rc : merge_save_progress(m, out);
 }
@@ -164,7 +166,7 @@ int merge_incoming_receipts(struct write_view *v, dw_batch *out, struct merge_pr
   struct merge *m;
   bool changed = false;
   int rc = merge_begin(v, &m);
-  if (rc || (rc = future_tokens_store(m, out))) return rc;
+  if (rc || (rc = token_times_store(m, out))) return rc;
   const struct receipt *at = (const void *)receipts->data;
   for (size_t i = 0; i < p.count; i++) {
     struct merge_row row = merge_row_of(ROW_RECEIVED, slice_of_bytes(p.at[i]));
@@ -199,7 +201,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   const uint64_t sender = merge_rows_sender(&rows);
   for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
     const struct merge_row *r = &rows.at[i];
-    if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
+    if (r->kind == ROW_NAME) rc = learn_name(m, *r, merge_write_ms(v), &changed);
     if (r->kind == ROW_DROPPED_TIME || (r->kind == ROW_UPGRADED && r->holder != m->state.cluster))
       rc = merge_rows_raise(&m->state.progress, r, &changed);
     if (r->kind == ROW_LEFT) rc = merge_learn_left(&m->state, r, &changed);

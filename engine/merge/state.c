@@ -131,7 +131,7 @@ static int read_stored(const struct keyspace *k, struct reading *r) {
   if (rc == DW_OK) rc = get_rows(k, NS_PEER_MARKS, &PROGRESS_KEY, &r->state->progress);
   if (rc == DW_OK) rc = has_links(k, &r->state->pulls);
   if (rc == DW_OK) rc = recovery_read(k, &r->state->recovery);
-  if (rc == DW_OK && r->state->settings.count) rc = future_tokens_read(k, &r->state->future_tokens);
+  if (rc == DW_OK && r->state->settings.count) rc = token_times_read(k, &r->state->token_times);
   if (rc == DW_OK && r->absence) rc = merge_absence_read(k, r->absence);
   return rc ? rc : get(k, NS_PEER_MARKS, &MARK_KEY, &r->mark);
 }
@@ -152,7 +152,7 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   recovery_judge(e, s);
   const struct merge_row *dropped = merge_rows_match(&s->progress, ROW_DROPPED_TIME, (struct slice){0});
   s->dropped_time = dropped ? dropped->number : 0;
-  merge_note_future_token(e, s->future_tokens.latest_ms);
+  merge_note_token_time(e, s->token_times.latest_ms);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
   EACH_ROW(r, &s->settings, ROW_LINKED) {

@@ -44,6 +44,7 @@ enum merge_row_kind {
   ROW_RECEIVED = 'R',
   ROW_LOSS = 'o',      /* this cluster last heard of more writes that it had lost in the epoch of the LSN `number` */
   ROW_LOSS_TIME = 'O', /* `number` is the latest time that the token of such a write can have */
+  ROW_SETTLED = 'S',   /* all clusters had confirmed the epoch whose first LSN is `number` when another one joined */
   ROW_CLEARED = 'C', /* `holder` only pulls `prefix`, and had no lost writes in the epoch whose first LSN is `number` */
   ROW_CONFIRMED_TIME = 'v',  /* `number` is a time that has passed on a puller's clock too (shared_time.c) */
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
@@ -149,9 +150,9 @@ struct merge_recovery {
   dw_lsn gap_lsn;   /* the origins that end after it are known to follow the loss */
 };
 
-/* See recovery/future_tokens.c. The times are in ms since the Unix epoch, or 0. */
-struct future_tokens {
-  uint64_t latest_ms;      /* the stored merge_future_token_ms */
+/* See recovery/token_times.c. The times are in ms since the Unix epoch, or 0. */
+struct token_times {
+  uint64_t latest_ms;      /* the stored merge_latest_token_ms */
   uint64_t fast_client_ms; /* when this cluster last took a token that was ahead of its own time, to within an hour */
 };
 
@@ -162,7 +163,7 @@ struct merge_state {
   uint64_t cluster;
   struct merge_origin marked; /* the origin of the last local write to a linked key */
   uint64_t dropped_time;
-  struct future_tokens future_tokens;
+  struct token_times token_times;
   bool first_bytes[256]; /* those with which a linked key can begin */
   bool any_linked;
   bool pulls; /* it has a link */
@@ -234,7 +235,7 @@ struct merge {
   struct merge_tasks *tasks;
   /* The incarnation for which merge_note_earlier_pullers has finished in this epoch, or 0. */
   atomic_uint_fast64_t knows_pullers;
-  atomic_uint_fast64_t future_token_ms; /* see merge_future_token_ms */
+  atomic_uint_fast64_t latest_token_ms; /* see merge_latest_token_ms */
   pthread_mutex_t blocked_mu;           /* guards the next field; no other lock is taken under it */
   char blocked[256];                    /* why an existing key cannot be linked, or "" */
   pthread_mutex_t clock_mu;             /* guards the remaining fields in the same way */

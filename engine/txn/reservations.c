@@ -295,7 +295,7 @@ static int reserve(struct write_view *v, dw_batch *out, struct asked *a, struct 
   rc = counter_reserve(v, out, a->key, a->klen, a->amount, &r->left, &notes);
   if (rc == DW_OK || rc == DW_CONFLICT) show_left(a, r->left);
   if (rc == DW_CONFLICT) return token_check_conflict(v, a->id);
-  if (rc == DW_OK) rc = write_view_check_token(v, a->id);
+  if (rc == DW_OK) rc = write_view_use_token(v, a->id);
   if (rc == DW_OK) rc = buf_append(&r->key, a->key, a->klen);
   if (rc) return rc;
   r->state = RESERVATION_HELD;

@@ -200,7 +200,7 @@ int token_check_conflict(struct write_view *v, const dw_token *t) {
 
 int token_record_write(struct write_view *v, const dw_token *t, const struct plan_result *result,
                        const struct buf *extra, dw_batch *out) {
-  const int rc = write_view_check_token(v, t);
+  const int rc = write_view_use_token(v, t);
   return rc ? rc : note(v, t, TOKEN_DONE, result, extra, out);
 }
 

@@ -36,7 +36,7 @@ int token_check(struct write_view *, const dw_token *, struct plan_result *resul
 /* For a new token whose write has failed a condition, which its own earlier attempt may have made false. Returns the
  * error of write_view_check_token, or else DW_CONFLICT with the message that is set. */
 int token_check_conflict(struct write_view *, const dw_token *);
-/* Records the write under its token. `extra` may be NULL. It also has the errors of write_view_check_token. */
+/* Records the write under its token. `extra` may be NULL. It also has the errors of write_view_use_token. */
 int token_record_write(struct write_view *, const dw_token *, const struct plan_result *, const struct buf *extra,
                        dw_batch *out);
 /* Makes the token pending, or records its write without a reply. Does nothing if the token is used, revoked or too old.

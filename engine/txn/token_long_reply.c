@@ -54,7 +54,7 @@ int token_record_long_reply(struct write_view *v, const dw_token *t, const uint8
   uint8_t record[TOKEN_NO_REPLY_BYTES], key[TOKEN_REMOVAL_KEY_BYTES];
   dw_token now;
   if (reply->len > TOKEN_LONG_REPLY_BYTES) return dw_fail(DW_INVALID, "the reply is too long to be stored");
-  int rc = write_view_check_token(v, t);
+  int rc = write_view_use_token(v, t);
   if (rc == DW_OK) rc = charge_rate(v, reply->len, out);
   if (rc) return rc;
   token_encode_no_reply(write_view_lsn(v), head, record);

@@ -22,11 +22,11 @@ static const struct field layouts[LINK_COMPRESSED + 1][20] = {
                     NUMBER(time.own_ms)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
     [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION,
-                      BYTES(history), TIME, BYTES(disagreement), NUMBER(incarnation), NUMBER(future_token_ms)},
+                      BYTES(history), TIME, BYTES(disagreement), NUMBER(incarnation), NUMBER(latest_token_ms)},
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},
     [LINK_RECORDS] = {NUMBER(flags), BYTES(to), BYTES(entries)},
     [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries), TIME,
-                      NUMBER(future_token_ms)},
+                      NUMBER(latest_token_ms)},
     [LINK_COMPRESSED] = {BYTES(frame)},
 };
 /* clang-format on */
@@ -38,12 +38,12 @@ static bool is_optional(const struct field *f) {
          f->offset == offsetof(struct link_message, disagreement) ||
          f->offset == offsetof(struct link_message, wanted) ||
          f->offset == offsetof(struct link_message, incarnation) ||
-         f->offset == offsetof(struct link_message, future_token_ms);
+         f->offset == offsetof(struct link_message, latest_token_ms);
 }
 
 static bool ends_before(const struct link_message *m, const struct field *f) {
-  if (m->future_token_ms) return false;
-  if (f->offset == offsetof(struct link_message, future_token_ms)) return true;
+  if (m->latest_token_ms) return false;
+  if (f->offset == offsetof(struct link_message, latest_token_ms)) return true;
   if (f->offset == offsetof(struct link_message, wanted)) return !m->wanted.size && !m->direct.size && !m->time.own_ms;
   if (f->offset == offsetof(struct link_message, incarnation)) return !m->incarnation;
   if (m->disagreement.size || m->incarnation) return false;

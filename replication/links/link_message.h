@@ -24,10 +24,10 @@ enum link_message_type {
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
   LINK_WELCOME,   /* flags cluster name origin progress position [history [time [disagreement [incarnation
-                   * [future_token_ms]]]]] */
+                   * [latest_token_ms]]]]] */
   LINK_REFUSAL,   /* flags text: ends the connection */
   LINK_RECORDS,   /* flags to entries: all records from the end of the last answer up to `to` */
-  LINK_CHANGES,   /* position end_lsn clock_ms progress entries [time [future_token_ms]]: whole commits, or none */
+  LINK_CHANGES,   /* position end_lsn clock_ms progress entries [time [latest_token_ms]]: whole commits, or none */
   LINK_ALIVE,     /* the source has nothing else to send yet */
   LINK_COMPRESSED /* frame: holds another message (link_compression.h) */
 };
@@ -71,7 +71,7 @@ struct link_message {
   dw_lsn end_lsn;           /* the source's last commit */
   uint64_t clock_ms;        /* the source's monotonic time when it sent the message */
   struct linked_time time;  /* the source's shared time then */
-  uint64_t future_token_ms; /* the source's merge_future_token_ms */
+  uint64_t latest_token_ms; /* the source's merge_latest_token_ms */
   dw_bytes from, to;        /* keys of merge records; `to` is excluded, and an empty bound is no bound */
   struct hash128 digest;
   dw_bytes entries, text, frame, disagreement;

@@ -248,7 +248,7 @@ static void note_time(struct link_puller *p, const struct link_message *m, uint6
   if (time.own_ms) time.own_ms += delay_ms;
   p->opt.report->clock_offset_ms = time.own_ms ? greatest(time.own_ms, own_ms) - least(time.own_ms, own_ms) : 0;
   merge_note_time(p->opt.engine, p->source_cluster, time);
-  merge_note_future_token(p->opt.engine, m->future_token_ms);
+  merge_note_token_time(p->opt.engine, m->latest_token_ms);
 }
 
 /* A source loses nothing during a connection. */

@@ -679,7 +679,7 @@ int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
   if (!m.type) return s->throttled ? DW_TIMEOUT : DW_OK;
   if (s->stage != ENDED && s->stage != WELCOMING) note_puller_time(s, now_ns);
   m.time = time;
-  m.future_token_ms = merge_future_token_ms(s->e);
+  m.latest_token_ms = merge_latest_token_ms(s->e);
   const int rc = link_message_encode(&m, out);
   if (rc == DW_OK && m.entries.size && s->hello.flags & LINK_DECOMPRESSES && engine_options(s->e)->zstd_level)
     link_compress(&s->compression, out);

@@ -34,9 +34,9 @@ bool recovery_awaits_others(dw_engine *, const struct merge_state *, struct slic
 /* Returns a cluster that pulls keys of the prefix and has confirmed no epoch that ends after the LSN, or 0. */
 uint64_t recovery_find_unconfirmed(dw_engine *, const struct merge_state *, dw_lsn, struct slice prefix);
 
-int future_tokens_read(const struct keyspace *, struct future_tokens *);
+int token_times_read(const struct keyspace *, struct token_times *);
 /* Returns the latest time that the token of a write can have, if that write was made by `now_ms`. */
-uint64_t future_tokens_latest_ms(dw_engine *, uint64_t now_ms);
+uint64_t token_times_latest_ms(dw_engine *, uint64_t now_ms);
 
 bool recovery_knows_other_cluster(const struct merge_state *);
 /* Returns the time to which the ROW_LOSS_TIME must go back, because a fast clock has been corrected or forgotten, or 0.
@@ -80,12 +80,13 @@ int recovery_check_token(struct write_view *, const dw_token *, const struct blo
                          bool has_key);
 int recovery_check_reservation(struct write_view *, const void *key, size_t klen, dw_lsn reserved, bool refunds);
 int recovery_note_loss(struct merge *, struct write_view *, const struct merge_row *seen, bool *changed);
+int recovery_note_join(struct merge *); /* call it before adding a cluster's name. The caller saves the progress */
 int recovery_record_loss(struct merge *, struct write_view *, bool *changed); /* the caller saves the progress */
-/* future_tokens.c. The first is the trigger's `use_token`. The second stores what merge_note_future_token has noted. */
-int future_tokens_note(struct write_view *, const dw_token *, dw_batch *out);
-int future_tokens_store(struct merge *, dw_batch *out);
+/* token_times.c. The first is the trigger's `use_token`. The second stores what merge_note_token_time has noted. */
+int token_times_note(struct write_view *, const dw_token *, dw_batch *out);
+int token_times_store(struct merge *, dw_batch *out);
 /* Returns how far the token of a write that a failover has lost can be ahead of that write. */
-uint64_t future_tokens_lead_ms(const struct merge *);
+uint64_t token_times_lead_ms(const struct merge *);
 /* A restore that applies a later erasure drops stock that the other clusters have sold since. The first function notes
  * that in the progress, until it has caught up. The second takes any cluster's progress. It can also return true for
  * another key, because only 11 bits of a hash remain of the erased name. */

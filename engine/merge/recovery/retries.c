@@ -15,8 +15,7 @@
 int recovery_record_loss(struct merge *m, struct write_view *v, bool *changed) {
   const dw_lsn epoch_start = greatest(engine_newest_epochs(m->engine, false).restart, (dw_lsn)1);
   const struct merge_row lsn = {.kind = ROW_LOSS, .number = epoch_start};
-  const struct merge_row time = {.kind = ROW_LOSS_TIME,
-                                 .number = future_tokens_latest_ms(m->engine, merge_write_ms(v))};
+  const struct merge_row time = {.kind = ROW_LOSS_TIME, .number = token_times_latest_ms(m->engine, merge_write_ms(v))};
   const int rc = merge_rows_raise(&m->state.progress, &lsn, changed);
   return rc ? rc : merge_rows_raise(&m->state.progress, &time, changed);
 }
@@ -40,7 +39,7 @@ uint64_t recovery_corrected_loss_ms(dw_engine *e, const struct merge_state *s) {
   const bool asks_others = loss_ms != UINT64_MAX && recovery_knows_other_cluster(s);
   const uint64_t now_ms = greatest(env_wall_ms(engine_env(e)), asks_others ? merge_fastest_ms(e) : 0);
   if (loss_ms <= now_ms) return 0;
-  const uint64_t latest_ms = future_tokens_latest_ms(e, now_ms);
+  const uint64_t latest_ms = token_times_latest_ms(e, now_ms);
   return loss_ms > latest_ms + LINKED_CLOCK_MAX_OFFSET_MS ? latest_ms : 0;
 }
 
@@ -66,6 +65,13 @@ static bool lacks_confirmation(dw_engine *e, dw_lsn loss, struct slice prefix, b
   return loss && recovery_find_unconfirmed(e, s, loss - 1, prefix);
 }
 
+/* A cluster that joins confirms nothing until it has its snapshot. New tokens need not wait for that. */
+int recovery_note_join(struct merge *m) {
+  const struct merge_row row = {.kind = ROW_SETTLED, .number = recovery_last_possible_loss(m->engine)};
+  if (!row.number || lacks_confirmation(m->engine, row.number, (struct slice){0}, true)) return DW_OK;
+  return merge_rows_raise(&m->state.progress, &row, &(bool){false});
+}
+
 /* ---- the checks ------------------------------------------------------------------------------------ */
 
 static int await_others(dw_engine *e) {
@@ -81,8 +87,8 @@ static int refuse(dw_engine *e, bool is_behind) {
                                    "whether this token belongs to a write that it has lost; run `dabbawal go-on`");
   if (is_behind)
     return token_fail_stale("nothing was done now, and the outcome of any earlier attempt is unknown: this cluster has "
-                            "lost writes, and it cannot tell the age of an idempotency token while its clock is behind "
-                            "that of a linked cluster or a client. Correct the wrong clock");
+                            "lost writes, and cannot tell a token's age while its clock is behind that of a linked "
+                            "cluster or a client. Correct the wrong clock, or use DW.TOKEN");
   return token_fail_stale("nothing was done now, and the outcome of any earlier attempt is unknown: since the "
                           "idempotency token was made, this cluster has lost writes, which links return without their "
                           "tokens. Check the keys");
@@ -130,13 +136,14 @@ int recovery_check_token(struct write_view *v, const dw_token *t, const struct b
   if (precedes_loss(v, made_ms, epoch_end))
     return refuse(e, loss_time(s) > write_view_now_ms(v) + LINKED_CLOCK_MAX_OFFSET_MS);
   if (!is_linked) return DW_OK;
-  const bool is_old = made_ms <= m->epoch_began_ms + future_tokens_lead_ms(m) || m->epoch_start == START_BY_TAKEOVER ||
-                      epoch_end != UINT64_MAX || attempt == ATTEMPT_REPEAT;
+  const bool is_old =
+      made_ms <= m->epoch_began_ms + token_times_lead_ms(m) || epoch_end != UINT64_MAX || attempt == ATTEMPT_REPEAT;
   if ((is_old || recovery_is_unfinished(s)) && recovery_awaits_others(e, s, all_keys)) return await_others(e);
-  /* Without links, this cluster gets neither lost writes nor a confirmation. */
-  const dw_lsn loss =
-      is_old || s->pulls ? last_possible_loss(e, need, !is_old && m->epoch_start == START_IN_SUCCESSION) : 0;
-  return lacks_confirmation(e, loss, all_keys, is_old) ? await_others(e) : DW_OK;
+  const bool counts_pullers = is_old || m->epoch_start == START_BY_TAKEOVER;
+  if (!counts_pullers && !s->pulls) return DW_OK; /* without links, it gets neither lost writes nor a confirmation */
+  const dw_lsn loss = last_possible_loss(e, need, !is_old && m->epoch_start == START_IN_SUCCESSION);
+  if (!is_old && loss <= merge_rows_number(&s->progress, ROW_SETTLED)) return DW_OK;
+  return lacks_confirmation(e, loss, all_keys, counts_pullers) ? await_others(e) : DW_OK;
 }
 
 /* Stock must be exact, so no failover may lose the end of its reservation. For other counters,

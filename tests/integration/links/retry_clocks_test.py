@@ -75,6 +75,36 @@ def a_token_of_a_client_on_the_same_fast_clock_does_not_seem_new(a, b):
     rebuild_after_a_fast_clock(a, b, lambda: own_token(600))
 
 
+def a_puller_knows_the_tokens_of_a_fast_source(a, b):
+    a.env = faked_clock(FAKETIME="+10m")
+    set_up(a, b)
+    dabbawal("link", "add", b.resp, a.name, a.resp)
+    deliver(a, b)
+    retry = "DW.ONCE", own_token(600), "INCRBY", "count", 30
+    assert a.call(*retry) == 30
+    deliver(a, b)
+    shutil.rmtree(a.kill().dir)
+    a.env = None
+    b.restart()  # it forgets the fast clock
+    set_up(a)
+    dabbawal("link", "replace", a.resp, a.name, b.resp)
+    says(settled(a, *retry), UNKNOWN)
+
+
+@clock.controlled()
+def a_new_token_does_not_wait_for_a_cluster_that_joins_long_after_a_loss(a, b, c):
+    restore, _ = lose_a_write(a, b, own_token)
+    await_recovery(restore())
+    clock.advance(10)
+    exchange(a, b), exchange(a, b)
+    set_up(c)
+    dabbawal("link", "add", c.resp, a.name, a.resp)
+    dabbawal("link", "pause", c.resp, a.name)
+    dabbawal("link", "add", a.resp, c.name, c.resp)
+    deliver(c, a)
+    await_("a new token to work", lambda: once(a, own_token(), "INCR", "count") == 71)
+
+
 def the_next_primary_knows_of_a_fast_client(a, follower, b):
     start_pair(a, follower, b, "async")
     follower.kill()
@@ -161,7 +191,7 @@ def a_new_token_does_not_wait_after_an_automatic_failover(a, follower, b, voter,
 def a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new(a, follower, b, voter):
     start_pair(a, follower, b, "async", voter)
     kill_followers(a, follower, voter)
-    clock.advance(3)  # beyond any estimate that the followers can make of the primary's time
+    clock.advance(10)  # beyond any estimate that the followers can make of the primary's time
     retry = "DW.ONCE", own_token(), "DECRBY", "count", 30
     assert a.call(*retry) == 70
     deliver(a, b)
@@ -235,7 +265,8 @@ play(a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new, a_restore_o
      a_token_of_a_client_on_the_same_fast_clock_does_not_seem_new, the_next_primary_knows_of_a_fast_client,
      a_restore_does_not_repeat_the_write_of_a_fast_client, a_restore_does_not_repeat_the_large_write_of_a_fast_client,
      a_new_token_does_not_wait_after_an_automatic_failover, a_fast_client_of_another_cluster_does_not_count_as_known,
-     a_token_from_a_clock_that_was_far_ahead_does_not_prolong_a_later_refusal,
+     a_token_from_a_clock_that_was_far_ahead_does_not_prolong_a_later_refusal, a_puller_knows_the_tokens_of_a_fast_source,
+     a_new_token_does_not_wait_for_a_cluster_that_joins_long_after_a_loss,
      a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new, tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected,
      tokens_work_again_once_a_cluster_with_a_fast_clock_is_forgotten, tokens_work_again_once_the_own_fast_clock_is_corrected,
      a_frozen_clock_cannot_tell_the_age_of_a_token)

@@ -237,7 +237,7 @@ static void attempt(struct cluster *c, struct request *q) {
 static void make_token(struct cluster *c, struct request *q) {
   struct linked_world *w = c->w;
   const bool has_mark = rng_percent(&w->r_work, 50);
-  const uint64_t lead_ms = w->seed % 2 && w->requests_n % 3 == 0 ? (w->seed % 4 == 1 ? 900 : 600000) : 0;
+  const uint64_t lead_ms = w->seed % 2 && w->requests_n % 3 == 0 ? (w->seed % 4 == 1 ? 4500 : 600000) : 0;
   const uint64_t client_ms = (FIRST_WALL_NS + w->now) / MS + lead_ms;
   put_big_endian(q->token.bytes, has_mark ? cluster_time_for_id_ms(cluster_engine(c)) : client_ms, 6);
   put_big_endian(q->token.bytes + 6, 0x700080 | w->requests_n << 8, 3);
