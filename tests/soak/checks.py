@@ -1,7 +1,6 @@
 """The checks that follow each step, and the check of the status during a fault. Each workload checks its own data."""
 
 import glob
-import functools
 import json
 import os
 import time
@@ -165,10 +164,6 @@ def open_erasures(world):
     return [erasure for region in world.regions for erasure in (region.status()["erasures"] or {"list": []})["list"]]
 
 
-def feed_of_log(region, prefix):
-    return region.cli("feed", PRIMARY, "--from", region.status()["oldest_lsn"], "--no-follow", "--prefix", prefix)
-
-
 def search_for_erased(world):
     """Call this once all erasures are complete."""
     name, world.purging = world.purging, None
@@ -177,7 +172,7 @@ def search_for_erased(world):
             verify_erased(name, f"the log of {node.name}", region.insist("wal", "dump", node.dir, "--values"))
         for prefix in (name, LINKED + name):  # the feed fails if the log and the archive do not begin at 0, as after a restore
             verify_erased(name, "the feed", region.insist("feed", PRIMARY, "--from", 0, "--no-follow", "--prefix", prefix, codes=(0, 1)))
-            verify_erased(name, "the feed of the log", world.until("the feed of the log", functools.partial(feed_of_log, region, prefix)))
+            verify_erased(name, "the feed's snapshot", region.insist("feed", PRIMARY, "--snapshot", "--no-follow", "--prefix", prefix))
         for erasure in json.loads(region.insist("erasure", "list", PRIMARY, "--json")):
             if erasure["id"] in region.unpurged:
                 removed_nodes_are_named(region, erasure, region.unpurged.pop(erasure["id"]))
