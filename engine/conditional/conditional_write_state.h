@@ -57,6 +57,7 @@ struct write_view {
   uint64_t trigger_records; /* how many more the trigger may read; 0 once it has exceeded that */
   bool own_run;             /* the group has room for the write in a block of its own */
   bool untracked;           /* set by write_view_skip_tracking */
+  bool is_imported;         /* set by write_view_set_imported */
   bool has_checked_token;   /* set by write_view_check_token_early */
   enum token_attempt attempt;
   bool reads_group;                      /* set by write_view_read_from_group */

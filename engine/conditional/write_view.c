@@ -453,8 +453,12 @@ int write_view_require_format_2(struct write_view *v) {
 int write_view_require_feature(struct write_view *v, dw_batch *out, uint32_t feature) {
   if (!out->tag) return write_view_require_format_2(v);
   if (engine_features(v->e) & feature) return DW_OK;
-  const int rc = features_check(v->e, feature);
+  const int rc = v->is_imported ? features_check_known(v->e, feature) : features_check(v->e, feature);
   return rc ? rc : features_require(v->e, out, feature);
+}
+
+void write_view_set_imported(struct write_view *v) {
+  v->is_imported = true;
 }
 
 static bool is_async(const dw_engine *e) {

@@ -25,18 +25,32 @@ static int check_this_node(const dw_engine *e, uint32_t feature) {
                  block_feature_names(feature).text);
 }
 
-int features_check(dw_engine *e, uint32_t feature) {
+static bool has_known_blocker(const struct upgrade_decision *d) {
+  for (uint32_t i = 0; i < d->count; i++)
+    if (d->node[i].holds && d->node[i].node_id) return true;
+  return false;
+}
+
+static int check_nodes(dw_engine *e, uint32_t feature, bool only_known) {
   struct upgrade_decision decision;
   char blockers[UPGRADE_TEXT_BYTES];
   if (!(feature & ~engine_features(e))) return DW_OK;
   const int rc = check_this_node(e, feature);
   if (rc) return rc;
   known_check_feature(e, feature, &decision);
-  if (decision.may) return DW_OK;
+  if (decision.may || (only_known && !has_known_blocker(&decision))) return DW_OK;
   dw_fail(DW_UNSUPPORTED,
           "nothing was written: the feature '%s' can be enabled only when all nodes support it; waiting for %s",
           block_feature_names(feature).text, upgrade_describe_blockers(&decision, blockers));
   return dw_fail_reason(DW_UNSUPPORTED, REASON_NEEDS_ALL_NODES);
+}
+
+int features_check(dw_engine *e, uint32_t feature) {
+  return check_nodes(e, feature, false);
+}
+
+int features_check_known(dw_engine *e, uint32_t feature) {
+  return check_nodes(e, feature, true);
 }
 
 /* Until the enabling commit is applied, every commit that uses the feature enables it again. That is harmless, and it

@@ -22,6 +22,9 @@ int features_readable(uint32_t supported, uint32_t flags, const char *what);
 /* Returns DW_OK if `feature` is enabled, or if all nodes have reported that they support it. Otherwise returns
  * DW_UNSUPPORTED with a message that names a node. Does not block. Call it without the engine's mutex. */
 WITHOUT_MU int features_check(dw_engine *, uint32_t feature);
+/* The same for data that another cluster has already committed. It ignores the nodes that have never responded, such as
+ * a primary that has failed, because all later data would have to wait for them. */
+WITHOUT_MU int features_check_known(dw_engine *, uint32_t feature);
 
 /* Starts the upgrade to format 2 for a forced change: no node can block it, and it commits without acknowledgements.
  * Does not block. Errors: those of engine_upgrade_async. */

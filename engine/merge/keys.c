@@ -67,7 +67,7 @@ int merge_key_store(struct merge *m, dw_batch *out, const struct merge_record *r
   m->encoded.len = 0;
   int rc = merge_record_encode(r, NULL, &m->encoded);
   if (rc == DW_OK && r->extended && !(engine_features(m->engine) & BLOCK_FEATURE_EXTENDED_MERGE) &&
-      (rc = features_check(m->engine, BLOCK_FEATURE_EXTENDED_MERGE)) == DW_OK)
+      (rc = features_check_known(m->engine, BLOCK_FEATURE_EXTENDED_MERGE)) == DW_OK)
     rc = features_require(m->engine, out, BLOCK_FEATURE_EXTENDED_MERGE);
   if (rc) return rc;
   m->record_bytes += m->record_key.len + m->encoded.len;

@@ -397,7 +397,8 @@ static void warn_of_lost_writes(const struct link_source *s) {
   if (!has_lost_writes(s)) return;
   reply_copy_printable(puller, sizeof puller, s->hello.name);
   engine_log(s->e, DW_LOG_WARN,
-             "the cluster %s has pulled writes that this cluster has lost. To get them back, add a link from it",
+             "the cluster %s has pulled writes that this cluster has lost. They return over a link from it; add one if "
+             "there is none",
              puller);
 }
 

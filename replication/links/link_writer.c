@@ -177,6 +177,7 @@ static int merge_entries(void *arg, struct write_view *v, dw_batch *out) {
   struct slice key;
   write->partly = false;
   write->erasures.len = write->content.pieces.len = write->content.receipts.len = 0;
+  write_view_set_imported(v); /* a worker has a view of its own */
   int rc = merge_earlier_progress(write, v, out);
   if (rc == DW_OK) rc = merge_offer_content(v, &write->content);
   for (dw_bytes rest = link_bytes_of(&write->batch.entries);
@@ -243,6 +244,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);
+  write_view_set_imported(v);
   write->stored = stored;
   rc = merge_batch(write, v, out);
   if (rc == DW_OK)

@@ -263,6 +263,19 @@ def a_retry_that_would_write_nothing_or_other_keys_is_refused_too(a, b):
     assert a.call(*idle) is None
 
 
+def a_link_enables_features_without_the_failed_primary(a, follower, b):
+    start_cluster((a, follower), "--mode", "async")
+    a.await_followers(1)
+    link(a, b)
+    follower.await_lsn("applied_lsn", a.set("other", 1))
+    deliver(a, b)
+    follower.kill(), a.kill()
+    dabbawal("promote", follower.start().resp)
+    dabbawal("erase", b.resp, "other")
+    b.pipeline("INCR count", "HSET cart tea 1", "EXPIRE cart 9999")
+    await_replies([follower], ["GET count", "HGET cart tea", "EXISTS other"], ["1", "1", 0])
+
+
 def unlinking_does_not_let_a_retry_through(a, b):
     restore, retry = lose_a_write(a, b, lambda: a.call("DW.TOKEN"))
     await_recovery(restore())
@@ -302,4 +315,5 @@ play(a_write_that_a_failover_has_lost_is_not_repeated, the_router_reports_such_a
      a_retry_waits_while_a_puller_has_the_lost_write, a_retry_runs_once_the_puller_with_the_lost_write_is_replaced,
      a_retry_runs_once_the_operator_gives_up_the_puller, a_rebuilt_cluster_does_not_repeat_a_write,
      a_write_that_returns_without_any_progress_is_not_repeated, new_tokens_work_after_the_link_back_is_removed,
-     a_retry_that_would_write_nothing_or_other_keys_is_refused_too, unlinking_does_not_let_a_retry_through)
+     a_retry_that_would_write_nothing_or_other_keys_is_refused_too, unlinking_does_not_let_a_retry_through,
+     a_link_enables_features_without_the_failed_primary)

@@ -192,6 +192,7 @@ def a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new(a, follower, b, v
     start_pair(a, follower, b, "async", voter)
     kill_followers(a, follower, voter)
     clock.advance(10)  # beyond any estimate that the followers can make of the primary's time
+    a.set("other", 2)  # the retry must not join a group of writes that has the earlier time
     retry = "DW.ONCE", own_token(), "DECRBY", "count", 30
     assert a.call(*retry) == 70
     deliver(a, b)
