@@ -114,7 +114,7 @@ int write_view_require_format_2(struct write_view *);
 /* Call this before adding data that needs a BLOCK_FEATURE_* to `out`. Enables the feature if necessary. Returns
  * DW_UNSUPPORTED until all nodes support it. */
 int write_view_require_feature(struct write_view *, dw_batch *out, uint32_t feature);
-/* Says that another cluster has already committed the write's data. That function then uses features_check_known. */
+/* For data that another cluster has committed. write_view_require_feature then uses features_check_known. */
 void write_view_set_imported(struct write_view *);
 /* Makes the write wait for the disk, and for enough followers that no promotion can lose it. Returns
  * DW_NOT_ENOUGH_FOLLOWERS, and leaves the write unchanged, if they are not connected. */
