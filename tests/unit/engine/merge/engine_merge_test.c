@@ -1163,6 +1163,15 @@ START_TEST(a_snapshot_skips_the_folded_sums_of_retired_origins) {
 }
 END_TEST
 
+static bool is_retired_in_a(uint64_t origin_id) {
+  struct merge_state s = {0};
+  bool is_retired = false;
+  OK(merge_state_read_applied(engines[A], &s));
+  EACH_ROW(r, &s.progress, ROW_SEEN) is_retired |= r->holder == EVERY_CLUSTER && r->origin.id == origin_id;
+  merge_state_free(&s);
+  return is_retired;
+}
+
 START_TEST(a_copy_refunds_nothing_if_a_snapshot_may_hide_a_confirmation) {
   dw_token id;
   size_t marked;
@@ -1173,8 +1182,10 @@ START_TEST(a_copy_refunds_nothing_if_a_snapshot_may_hide_a_confirmation) {
   OK(dw_confirm(engines[B], NULL, &id, NULL));
   exchange();
   (void)records(A, &marked);
+  const uint64_t confirmer = merge_origin_of(engines[B], 0, 0).id;
   restart(B);
-  AWAIT("the mark to go", has_pruned(1, marked));
+  /* The record also shrinks when the origin from before the backup retires. */
+  AWAIT("the mark to go", has_pruned(1, marked) && is_retired_in_a(confirmer));
   lose_commits(B);
   OK(dw_declare_copy(engines[B]));
   ck_assert(snapshot_skips_something(B));
