@@ -166,7 +166,7 @@ def a_write_of_a_former_primary_that_kept_running_is_not_repeated(a, follower, b
     dabbawal("promote", follower.resp)
     b.stop()
     follower.freeze(), voter.kill(), a.thaw()
-    clock.advance(10)
+    clock.advance(7)
     tokens = a.call("DW.TOKEN"), own_token()
     a.kill(), follower.thaw()
     for token in tokens:

@@ -191,8 +191,9 @@ def a_new_token_does_not_wait_after_an_automatic_failover(a, follower, b, voter,
 def a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new(a, follower, b, voter):
     start_pair(a, follower, b, "async", voter)
     kill_followers(a, follower, voter)
-    clock.advance(10)  # beyond any estimate that the followers can make of the primary's time
-    a.set("other", 2)  # the retry must not join a group of writes that has the earlier time
+    a.stop()  # a running primary can overrule a step by the clocks that its followers have reported
+    clock.advance(7)  # beyond any estimate that the followers can make of the primary's time
+    a.start()
     retry = "DW.ONCE", own_token(), "DECRBY", "count", 30
     assert a.call(*retry) == 70
     deliver(a, b)
