@@ -56,7 +56,7 @@ endif()
 
 # What tests/faults/ can make fail: support/faults/fault_calls.c has a wrapper for each (the linker complains if not).
 set(FAULT_CALLS
-  _mark_point clock_gettime pthread_cond_clockwait syscall open pwrite pwritev malloc calloc realloc strdup ZSTD_createCCtx ZSTD_createDCtx XXH3_createState
+  _mark_point open pwrite pwritev malloc calloc realloc strdup ZSTD_createCCtx ZSTD_createDCtx XXH3_createState
   ZSTD_compressCCtx ZSTD_decompressDCtx ZSTD_compressStream2 ZSTD_decompressStream pthread_create read pread fdatasync fsync fstat lstat ftruncate fallocate
   rename unlink mkdir rmdir flock getrandom opendir readdir socket bind listen getsockname getaddrinfo accept4
   uv_loop_init uv_async_init uv_poll_init uv_tcp_init uv_tcp_open uv_tcp_connect uv_read_start
@@ -78,7 +78,7 @@ function(dw_test source)
     return()
   endif()
   add_executable(${name} ${source})
-  target_link_libraries(${name} PRIVATE dw_flags PkgConfig::CHECK)
+  target_link_libraries(${name} PRIVATE dw_flags PkgConfig::CHECK dwclock)
   if(DW_SANITIZE)
     target_link_libraries(${name} PRIVATE dw_sanitizer_hooks)
   endif()
@@ -269,6 +269,7 @@ endif()
 foreach(name clock stalls)
   add_library(dw${name} SHARED preload/${name}.c)
   target_compile_definitions(dw${name} PRIVATE _GNU_SOURCE)
+  target_include_directories(dw${name} PRIVATE ${PROJECT_SOURCE_DIR})
   target_link_libraries(dw${name} PRIVATE ${CMAKE_DL_LIBS})
 endforeach()
 

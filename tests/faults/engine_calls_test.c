@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "engine/core/engine.h"
+#include "tests/preload/clock.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_calls.h"
 #include "wal/base/status.h"
@@ -142,7 +143,7 @@ static void put_async(void) {
   for (int i = 0; i < 50 && answers < asked; i++) {
     fault_forget_message();
     engine_step(e);
-    faults_advance_ms(300); /* a store that refused is asked again */
+    test_clock_skip_ms(300); /* a store that refused is asked again */
   }
   FAULT_CHECK(answers == asked || walk->span == FAULT_FROM, "%u of %u asynchronous writes were answered", answers,
               asked);
@@ -203,7 +204,7 @@ static void follower_acks(void) {
 static void steps(unsigned n) {
   for (unsigned i = 0; i < n; i++) {
     engine_step(e);
-    faults_advance_ms(300);
+    test_clock_skip_ms(300);
   }
 }
 
@@ -368,6 +369,7 @@ START_TEST(every_call_of_an_engine_on_rocksdb_fails_in_turn) {
 END_TEST
 
 int main(void) {
+  test_clock_start();
   Suite *s = suite_create("a primary whose calls fail one by one");
   TCase *t = tcase_create("calls");
   tcase_set_timeout(t, 300);

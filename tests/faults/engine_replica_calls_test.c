@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
+#include "tests/preload/clock.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_calls.h"
 #include "wal/base/hash.h"
@@ -188,7 +189,7 @@ static void commit(unsigned bound) {
   engine_replica_commit(e, bounds[bound].lsn);
   for (int i = 0; i < 6; i++) {
     engine_step(e);
-    faults_advance_ms(300);
+    test_clock_skip_ms(300);
   }
 }
 
@@ -433,6 +434,7 @@ START_TEST(a_follower_whose_install_failed_keeps_what_it_acknowledges_then) {
 END_TEST
 
 int main(void) {
+  test_clock_start();
   Suite *s = suite_create("a follower whose calls fail one by one");
   TCase *t = tcase_create("calls");
   tcase_set_timeout(t, 300);

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
+#include "tests/preload/clock.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_calls.h"
 #include "tests/support/ports.h"
@@ -153,7 +154,7 @@ static void make_template(void) {
   ck_assert_int_eq(engine_checkpoint_create(e, "flush", &c), DW_OK);
   for (int i = 0; i < 4; i++) {
     engine_step(e);
-    faults_advance_ms(300);
+    test_clock_skip_ms(300);
   }
   dw_status s;
   dw_status_get(e, &s);
@@ -306,6 +307,7 @@ static void teardown(void) {
 }
 
 int main(void) {
+  test_clock_start();
   Suite *s = suite_create("two nodes whose calls fail one by one");
   TCase *t = tcase_create("calls");
   tcase_set_timeout(t, getenv("DW_FAULTS") ? 7200 : 300);

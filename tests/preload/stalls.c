@@ -1,7 +1,6 @@
 /* libdwstalls.so, for LD_PRELOAD: stalls each thread at random moments, as a busy machine does, so that a test's wrong
  * assumption about the order of events shows. A stall lasts up to $DW_STALL_MS. A thread loses about a ninth of its
  * time. */
-#include <dlfcn.h>
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
@@ -13,10 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define EXPORT __attribute__((visibility("default")))
-#define FIND_REAL(name)                                                                                                \
-  static __typeof__(name) *real;                                                                                       \
-  if (!real) *(void **)&real = dlsym(RTLD_NEXT, #name)
+#include "tests/preload/real.h"
 
 static uint64_t longest_us;
 static _Thread_local __attribute__((tls_model("initial-exec"))) struct {
@@ -32,7 +28,7 @@ __attribute__((constructor)) static void read_setting(void) {
 static uint64_t now_us(void) {
   struct timespec now;
   thread.is_inside = true;
-  clock_gettime(CLOCK_MONOTONIC, &now);
+  clock_gettime(CLOCK_MONOTONIC_RAW, &now); /* no test controls this one */
   thread.is_inside = false;
   return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
 }

@@ -5,13 +5,16 @@
 #include <check.h>
 #include <poll.h>
 #include <stdbool.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "tests/support/patience.h"
 
+/* The real time, even if the test controls the clocks (preload/clock.h). */
 static inline double mono_s(void) {
-  struct timespec ts;
-  clock_gettime(CLOCK_MONOTONIC, &ts);
+  struct timespec ts = {0};
+  syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &ts);
   return (double)ts.tv_sec + (double)ts.tv_nsec / 1e9;
 }
 

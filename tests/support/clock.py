@@ -1,4 +1,14 @@
-"""A wall clock that a scene can advance, for all programs that it starts. Their monotonic clocks keep the real time."""
+"""Clocks that a scene controls, for all programs that it starts. preload/clock.h says which calls follow them.
+
+    @clock.controlled()
+    def a_scene(node):
+        node.start()
+        with clock.stopped():
+            ...                # no timer expires, however long this takes
+            clock.skip(2)      # now those of up to 2 seconds do
+
+The script itself, etcd and other Go programs keep the real time.
+"""
 
 import contextlib
 import os
@@ -10,26 +20,76 @@ from unittest import mock
 from nodes import preloaded
 from scenes import BUILD
 
+# The layout of struct shared in preload/clock.c.
+SETTING, SETTINGS = struct.Struct("4q"), 256
+CURRENT_AT = SETTING.size * SETTINGS
 
-def _ahead_s():
-    path = os.environ.get("DW_CLOCK")
-    return struct.unpack("q", pathlib.Path(path).read_bytes())[0] if path else 0
+
+def _present():
+    """Returns the number of the current setting, and its fields moved to the present."""
+    data = pathlib.Path(os.environ["DW_CLOCK"]).read_bytes()
+    real_ns, mono_ns, wall_minus_mono_ns, slowdown = SETTING.unpack_from(data, SETTING.size * data[CURRENT_AT])
+    now_ns = time.monotonic_ns()
+    return data[CURRENT_AT], now_ns, mono_ns + ((now_ns - real_ns) // slowdown if slowdown else 0), wall_minus_mono_ns, slowdown
+
+
+def _change(mono_s=0, wall_s=0, slowdown=None):
+    """Returns the former slowdown."""
+    number, real_ns, mono_ns, wall_minus_mono_ns, former = _present()
+    number = (number + 1) % SETTINGS
+    setting = SETTING.pack(real_ns, mono_ns + round(mono_s * 1e9), wall_minus_mono_ns + round(wall_s * 1e9), former if slowdown is None else slowdown)
+    with open(os.environ["DW_CLOCK"], "r+b") as file:
+        os.pwrite(file.fileno(), setting, SETTING.size * number)
+        os.pwrite(file.fileno(), bytes([number]), CURRENT_AT)
+    return former
 
 
 @contextlib.contextmanager
 def controlled():
     """Use it as a scene's decorator."""
-    path = pathlib.Path("clock").resolve()
-    path.write_bytes(struct.pack("q", 0))
+    path, now_ns = pathlib.Path("clock").resolve(), time.monotonic_ns()
+    path.write_bytes(SETTING.pack(now_ns, now_ns, time.time_ns() - now_ns, 1).ljust(CURRENT_AT + 8, b"\0"))
     with mock.patch.dict(os.environ, DW_CLOCK=str(path), **preloaded(f"{BUILD}/tests/libdwclock.so")):
         yield
 
 
+@contextlib.contextmanager
+def slowed(factor=30):
+    """For a step that needs short timers to expire, but not long ones: each timer takes `factor` times as long."""
+    former = _change(slowdown=factor)
+    try:
+        yield
+    finally:
+        _change(slowdown=former)
+
+
+def stopped():
+    """No timer expires meanwhile, not even a heartbeat."""
+    return slowed(0)
+
+
+def skip(seconds):
+    """Moves all clocks forward at once. Stopped clocks stay stopped."""
+    _change(mono_s=seconds)
+
+
 def advance(seconds):
-    step = struct.pack("q", _ahead_s() + seconds)
-    with open(os.environ["DW_CLOCK"], "r+b") as file:
-        file.write(step)
+    """Moves only the wall clock, as an administrator does."""
+    _change(wall_s=seconds)
 
 
 def now():
-    return time.time() + _ahead_s()
+    """Returns the programs' wall clock, in seconds."""
+    if "DW_CLOCK" not in os.environ:
+        return time.time()
+    _, _, mono_ns, wall_minus_mono_ns, _ = _present()
+    return (mono_ns + wall_minus_mono_ns) / 1e9
+
+
+def time_out_once_logged(node, client, *commands, timeout_s):
+    """Sends a write that cannot commit, and lets its timeout expire after the node has logged it. The caller reads the replies."""
+    with stopped():
+        lsn = node.status()["written_lsn"]
+        client.send(*commands)
+        node.await_lsn("written_lsn", lsn + 1)
+        skip(timeout_s)

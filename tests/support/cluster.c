@@ -238,9 +238,7 @@ void assert_equal_data(struct cluster_node *a, struct cluster_node *b) {
 /* ---- waiting ----------------------------------------------------------------------------------- */
 
 uint64_t now_ms(void) {
-  struct timespec ts;
-  clock_gettime(CLOCK_MONOTONIC, &ts);
-  return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
+  return (uint64_t)(mono_s() * 1000);
 }
 
 static void poll_pause(void) {

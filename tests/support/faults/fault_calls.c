@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <execinfo.h>
 #include <fcntl.h>
-#include <linux/futex.h>
 #include <netdb.h>
 #include <pthread.h>
 #include <rocksdb/c.h>
@@ -19,7 +18,6 @@
 #include <sys/random.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -36,7 +34,6 @@ static atomic_bool armed;
 static atomic_uint calls, hits;
 static struct fault_walk now;
 static _Thread_local unsigned paused;
-static atomic_uint_fast64_t advanced_ns;
 static const char *hit_name;
 static void *hit_frames[FRAMES];
 static atomic_int hit_frame_count;
@@ -60,7 +57,6 @@ __attribute__((noinline)) static bool fails(enum fault_group group, const char *
 void faults_arm(const struct fault_walk *w) {
   now = *w;
   hit_name = NULL;
-  atomic_store(&advanced_ns, 0);
   atomic_store(&calls, 0);
   atomic_store(&hits, 0);
   atomic_store(&armed, true);
@@ -122,7 +118,6 @@ bool fault_walk_next(struct fault_walk *w) {
     w->points++;
     w->nth += w->step ? w->step : 1;
   } else {
-    atomic_store(&advanced_ns, 0); /* Check reads the clock too */
     printf("%s: %u fault points\n", w->title, w->points);
     ck_assert_msg(w->points, "%s: no call was made to fail", w->title);
     return false;
@@ -305,49 +300,6 @@ WRAP(FAULT_NET, int, uv_write, (uv_write_t * r, uv_stream_t *s, const uv_buf_t b
 WRAP(FAULT_NET, int, uv_try_write, (uv_stream_t * s, const uv_buf_t b[], unsigned n), (s, b, n), -now.err)
 WRAP(FAULT_NET, int, uv_queue_work, (uv_loop_t * l, uv_work_t *w, uv_work_cb run, uv_after_work_cb done),
      (l, w, run, done), -now.err)
-
-void faults_advance_ms(unsigned ms) {
-  atomic_fetch_add(&advanced_ns, ms * 1000000ull);
-}
-int __real_clock_gettime(clockid_t id, struct timespec *ts);
-int __wrap_clock_gettime(clockid_t id, struct timespec *ts);
-int __wrap_clock_gettime(clockid_t id, struct timespec *ts) {
-  int rc = __real_clock_gettime(id, ts);
-  if (id != CLOCK_MONOTONIC && id != CLOCK_BOOTTIME) return rc;
-  uint64_t ns = (uint64_t)ts->tv_sec * 1000000000u + (uint64_t)ts->tv_nsec + atomic_load(&advanced_ns);
-  *ts = (struct timespec){(time_t)(ns / 1000000000u), (long)(ns % 1000000000u)};
-  return rc;
-}
-
-/* Deadlines by the moved clock, as the kernel's tells them. */
-static struct timespec unmoved(const struct timespec *at) {
-  uint64_t ns = (uint64_t)at->tv_sec * 1000000000u + (uint64_t)at->tv_nsec, by = atomic_load(&advanced_ns);
-  ns = ns > by ? ns - by : 0;
-  return (struct timespec){(time_t)(ns / 1000000000u), (long)(ns % 1000000000u)};
-}
-
-int __real_pthread_cond_clockwait(pthread_cond_t *c, pthread_mutex_t *m, clockid_t id, const struct timespec *at);
-int __wrap_pthread_cond_clockwait(pthread_cond_t *c, pthread_mutex_t *m, clockid_t id, const struct timespec *at);
-int __wrap_pthread_cond_clockwait(pthread_cond_t *c, pthread_mutex_t *m, clockid_t id, const struct timespec *at) {
-  struct timespec really = unmoved(at);
-  return __real_pthread_cond_clockwait(c, m, id, &really);
-}
-
-long __real_syscall(long number, ...);
-long __wrap_syscall(long number, ...);
-long __wrap_syscall(long number, ...) {
-  va_list ap;
-  long a[6];
-  va_start(ap, number);
-  for (int i = 0; i < 6; i++) a[i] = va_arg(ap, long); /* as many as the kernel takes, whatever was passed */
-  va_end(ap);
-  struct timespec really;
-  if (number == SYS_futex && (a[1] & FUTEX_CMD_MASK) == FUTEX_WAIT_BITSET && a[3]) {
-    really = unmoved((const struct timespec *)a[3]);
-    a[3] = (long)&really;
-  }
-  return __real_syscall(number, a[0], a[1], a[2], a[3], a[4], a[5]);
-}
 
 /* RocksDB's texts begin with the kind and name a file. Freed by rocksdb_free, which is free. */
 char *__real_strdup(const char *s);

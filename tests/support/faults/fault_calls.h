@@ -55,9 +55,6 @@ void faults_resume(void);
 /* Makes a directory; in memory where there is such a file system, since what syncs cost is not the question here. */
 void fault_dir(char *path, size_t cap);
 
-/* Moves the monotonic clock that the code under test reads. */
-void faults_advance_ms(unsigned ms); /* until the next faults_arm */
-
 /* For a walk's step: `n` in CI, 1 with DW_FAULTS=full in the environment. Walks on one thread say so: ThreadSanitizer has
  * little to say about them and gets a ninth, AddressSanitizer, which is slow, half. */
 unsigned fault_sample(unsigned n, bool one_thread);

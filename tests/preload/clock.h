@@ -1,0 +1,27 @@
+/* Controls the clocks of a C test, and of the daemons that it starts after test_clock_start. support/clock.py does the
+ * same for scripts.
+ *
+ * clock_gettime and the timeouts of poll, epoll_wait, pthread_cond_clockwait and futexes follow the controlled clock.
+ * Sleeps, socket timeouts, etcd, and the tests' own mono_s, now_ms and AWAIT keep the real time. Only one thread at a
+ * time may call these functions. */
+#ifndef DW_TESTS_PRELOAD_CLOCK_H
+#define DW_TESTS_PRELOAD_CLOCK_H
+
+#include <stdint.h>
+
+#pragma GCC visibility push(default)
+/* Call it before the threads and daemons start, so that they also notice a step in the middle of a wait. */
+void test_clock_start(void);
+/* Lets the clocks run again, and sets the wall clock to the real time. Later daemons get the real clocks. */
+void test_clock_end(void);
+
+/* No timer expires while the clocks are stopped, not even a heartbeat. */
+void test_clock_stop(void);
+/* For a step that needs short timers to expire, but not long ones: each timer takes `factor` times as long. */
+void test_clock_slow_down(unsigned factor);
+void test_clock_resume(void);
+/* Moves all clocks forward at once. Stopped clocks stay stopped. */
+void test_clock_skip_ms(uint64_t ms);
+#pragma GCC visibility pop
+
+#endif
