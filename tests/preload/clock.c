@@ -42,6 +42,7 @@ struct shared {
 
 static struct shared *_Atomic shared;
 static int64_t boot_minus_mono_ns;
+static _Thread_local __attribute__((tls_model("initial-exec"))) int own_epoll_fd = -1;
 
 static int64_t ns_of(struct timespec time) {
   return time.tv_sec * NS_PER_S + time.tv_nsec;
@@ -124,6 +125,11 @@ EXPORT int clock_gettime(clockid_t clock, struct timespec *now) {
 
 EXPORT int poll(struct pollfd *fds, nfds_t count, int timeout_ms) {
   FIND_REAL(poll);
+  /* A RESP loop spins on its epoll descriptor for some microseconds, which never pass on a stopped clock. */
+  if (shared && !timeout_ms && count == 1 && fds->fd == own_epoll_fd && present().slowdown != 1) {
+    fds->revents = POLLIN;
+    return 1;
+  }
   if (!shared || timeout_ms <= 0 || !count) return real(fds, count, timeout_ms);
   const int64_t deadline_ns = present().mono_ns + timeout_ms * NS_PER_MS;
   for (;;) {
@@ -135,6 +141,7 @@ EXPORT int poll(struct pollfd *fds, nfds_t count, int timeout_ms) {
 /* It returns 0 early, which libuv allows for. Otherwise a step just before the call would delay libuv's timers. */
 EXPORT int epoll_wait(int fd, struct epoll_event *events, int count, int timeout_ms) {
   FIND_REAL(epoll_wait);
+  own_epoll_fd = fd;
   if (shared && timeout_ms > 0) timeout_ms = next_wait_ms(present().mono_ns + timeout_ms * NS_PER_MS);
   return real(fd, events, count, timeout_ms);
 }
