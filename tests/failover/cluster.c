@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "tests/failover/failover.h"
+#include "tests/preload/clock.h"
 #include "tests/support/certs.h"
 #include "tests/support/etcd_proc.h"
 #include "tests/support/faults/netns.h"
@@ -21,6 +22,7 @@
 
 #define ETCD_HOST 100
 #define PATIENCE_MS 700
+#define STOP_SLOWDOWN 10 /* a stopping primary gives its successor half a second to respond */
 
 char dir[256];
 struct daemon_proc node[NODES];
@@ -48,6 +50,14 @@ bool node_is(int i, const char *name, const char *value) {
 
 bool node_state_is(int i, const char *state) {
   return node_is(i, "coordinator\":{\"state", state);
+}
+
+uint64_t node_lease_left_ms(int i) {
+  static const char name[] = "\"lease_left_ms\":";
+  char reply[20000];
+  node_ask(i, reply, sizeof reply, "DW.STATUS");
+  const char *field = strstr(reply, name);
+  return field ? strtoull(field + strlen(name), NULL, 10) : 0;
 }
 
 int leader(void) {
@@ -87,7 +97,9 @@ void node_kill9(int i) {
 
 int node_stop(int i) {
   atomic_fetch_add(&life[i], 1);
+  if (settings.slow_stops) test_clock_slow_down(STOP_SLOWDOWN);
   int code = daemon_stop(&node[i]);
+  if (settings.slow_stops) test_clock_resume();
   atomic_fetch_add(&life[i], 1);
   return code;
 }
@@ -187,6 +199,8 @@ static void configure(int i) {
   daemon_add_flag(d, "--acks=%d", settings.acks);
   daemon_add_flag(d, "--ack-timeout=2000");
   daemon_add_flag(d, "--lease-ttl=%ums", settings.lease_ms);
+  if (settings.lease_ms > 5000)
+    daemon_add_flag(d, "--renew-interval=500ms"); /* a kill is noticed as soon as by default */
   if (settings.hang) {
     daemon_add_env(d, "LD_PRELOAD=%s", settings.hang);
     daemon_add_env(d, "DW_HANG=%s/hang%d", dir, i + 1);
@@ -221,6 +235,7 @@ static bool all_have_bound_ids(void) {
 }
 
 void cluster_start(void) {
+  if (settings.slow_stops) test_clock_start();
   if (settings.namespaces) {
     etcd.netns = net_add(ETCD_HOST);
     etcd.host = net_address(ETCD_HOST);

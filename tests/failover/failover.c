@@ -2,7 +2,7 @@
  * clients whose history of reads and writes is judged in the end.
  *
  *   dw_failover [--rounds KIND[*N],...] [--acks N] [--keep] [--lease MS] [--limits FIRST50,FIRSTMAX,PAUSE99]
- *               [--loopback] [--leave] [--hang libdwhang.so] [--tls] [--pause MS]
+ *               [--loopback] [--leave] [--hang libdwhang.so] [--tls] [--pause MS] [--slow-stops]
  *
  * Most rounds hurt the primary - kill: kill -9; stop: SIGSTOP until somebody else has taken over; hang (with --hang):
  * no sync returns until then; partition.c has a table of who is cut from whom -, wait for the first write that is
@@ -14,7 +14,7 @@
  * In the end verdict.c has its say. Exit code 0: nothing was lost, and nothing was seen that may not be seen.
  *
  * --limits: fail if of the kills the median or the longest time to the first write, or of the planned changes the 99th
- * percentile of the pause, is more, in ms, without what the disk made it wait in that round (disk.c). --loopback: no
+ * percentile of the pause, is more, in ms. --slow-stops: see struct settings. --loopback: no
  * namespaces, though they could be had. --leave: the directory stays also if all is well. --tls: between nodes;
  * it is optional there, so that the clients are the same in both runs. --pause: between the requests of the
  * clients other than the eight writers, and before a writer tries again.
@@ -40,8 +40,7 @@ struct settings settings = {.acks = 1, .lease_ms = 5000, .pause_ms = 3};
 
 static struct round {
   char kind[16];
-  uint64_t ms;      /* 0: there is no figure */
-  uint64_t disk_ms; /* the longest that a small file took meanwhile */
+  uint64_t ms; /* 0: there is no figure */
 } rounds[ROUNDS_MAX];
 static int round_count;
 static unsigned limits[3]; /* 0: none */
@@ -49,7 +48,7 @@ static bool leave, loopback;
 
 uint64_t now_us(void) {
   struct timespec ts;
-  clock_gettime(CLOCK_MONOTONIC, &ts);
+  clock_gettime(CLOCK_MONOTONIC_RAW, &ts); /* --slow-stops does not change this one */
   return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
 }
 uint64_t wall_ms(void) {
@@ -66,25 +65,6 @@ void give_up(const char *fmt, ...) {
   fprintf(stderr, "; see %s\n", dir);
   va_end(ap);
   exit(1);
-}
-
-/* A stopping primary gives up its handover after this much silence. A lease outlasts longer stalls. */
-#define STALL_MS 500
-/* More than this would leave too little tested. */
-#define EXCUSED_MAX 3
-
-bool timely(bool as_expected, const char *fmt, ...) {
-  static int excused;
-  char what[600];
-  va_list ap;
-  if (as_expected) return true;
-  va_start(ap, fmt);
-  vsnprintf(what, sizeof what, fmt, ap);
-  va_end(ap);
-  const unsigned long long stall_ms = disk_wait_us() / 1000;
-  if (stall_ms < STALL_MS || ++excused > EXCUSED_MAX) give_up("%s (longest stall: %llu ms)", what, stall_ms);
-  printf("skipped: one check, because the machine stalled for %llu ms: %s\n", stall_ms, what);
-  return false;
 }
 
 static void on_signal(int sig) {
@@ -104,23 +84,12 @@ struct figures {
   uint64_t p50, p99, max;
 };
 
-static uint64_t whole(const struct round *r) {
-  return r->ms;
-}
-static uint64_t disk(const struct round *r) {
-  return r->disk_ms;
-}
-/* Four such files are written one after the other: two promises, the old primary's new role, the new one's epoch. */
-static uint64_t without_disk(const struct round *r) {
-  return r->ms > 4 * r->disk_ms ? r->ms - 4 * r->disk_ms : 0;
-}
-
 /* Of all rounds of one kind. The smallest value that is not below so many in a hundred of them. */
-static struct figures figures_of(const char *kind, uint64_t (*what)(const struct round *)) {
+static struct figures figures_of(const char *kind) {
   uint64_t ms[ROUNDS_MAX];
   struct figures f = {0};
   for (int i = 0; i < round_count; i++)
-    if (strcmp(rounds[i].kind, kind) == 0 && rounds[i].ms) ms[f.n++] = what(&rounds[i]);
+    if (strcmp(rounds[i].kind, kind) == 0 && rounds[i].ms) ms[f.n++] = rounds[i].ms;
   if (!f.n) return f;
   qsort(ms, (size_t)f.n, sizeof *ms, by_size);
   f.p50 = ms[(f.n * 50 + 99) / 100 - 1];
@@ -139,19 +108,17 @@ static void show_figures(void) {
   for (int i = 0; i < round_count; i++) {
     bool seen = false;
     for (int k = 0; k < i; k++) seen |= strcmp(rounds[k].kind, rounds[i].kind) == 0;
-    struct figures f = figures_of(rounds[i].kind, whole);
+    struct figures f = figures_of(rounds[i].kind);
     if (seen || !f.n) continue;
-    printf("%-10s %6d  %6llu %6llu %6llu  %s; the disk: %llu ms at most\n", rounds[i].kind, f.n, (ull)f.p50, (ull)f.p99,
-           (ull)f.max,
+    printf("%-10s %6d  %6llu %6llu %6llu  %s\n", rounds[i].kind, f.n, (ull)f.p50, (ull)f.p99, (ull)f.max,
            is_planned(rounds[i].kind) ? "longest time without an acknowledged write"
-                                      : "until another node acknowledged a write",
-           (ull)figures_of(rounds[i].kind, disk).max);
+                                      : "until another node acknowledged a write");
   }
 }
 
 static bool within_limits(void) {
-  struct figures kill = figures_of("kill", without_disk), planned = figures_of("switchover", without_disk);
-  struct figures retired = figures_of("retire", without_disk);
+  struct figures kill = figures_of("kill"), planned = figures_of("switchover");
+  struct figures retired = figures_of("retire");
   uint64_t seen[3] = {kill.p50, kill.max, planned.p99 > retired.p99 ? planned.p99 : retired.p99};
   static const char *const names[] = {"median time from a kill to the first write", "longest such time",
                                       "99th percentile of a planned pause"};
@@ -176,13 +143,7 @@ START_TEST(nothing_that_was_acknowledged_is_lost_by_failovers) {
   load_start();
   registers_start();
   exact_start();
-  disk_start();
-  for (int i = 0; i < round_count; i++) {
-    disk_wait_begin();
-    rounds[i].ms = play_round(rounds[i].kind, i + 1);
-    rounds[i].disk_ms = disk_wait_us() / 1000;
-  }
-  disk_stop();
+  for (int i = 0; i < round_count; i++) rounds[i].ms = play_round(rounds[i].kind, i + 1);
   load_stop();
   registers_stop();
   exact_stop();
@@ -214,11 +175,12 @@ static bool take_options(int argc, char **argv) {
   char plan[2000] = "kill,cut";
   for (int i = 1; i < argc; i++) {
     const char *value = i + 1 < argc ? argv[i + 1] : "";
-    bool *flag = strcmp(argv[i], "--keep") == 0       ? &settings.keep
-                 : strcmp(argv[i], "--loopback") == 0 ? &loopback
-                 : strcmp(argv[i], "--tls") == 0      ? &settings.tls
-                 : strcmp(argv[i], "--leave") == 0    ? &leave
-                                                      : NULL;
+    bool *flag = strcmp(argv[i], "--keep") == 0         ? &settings.keep
+                 : strcmp(argv[i], "--loopback") == 0   ? &loopback
+                 : strcmp(argv[i], "--tls") == 0        ? &settings.tls
+                 : strcmp(argv[i], "--slow-stops") == 0 ? &settings.slow_stops
+                 : strcmp(argv[i], "--leave") == 0      ? &leave
+                                                        : NULL;
     if (flag) {
       *flag = true;
       continue;
@@ -245,7 +207,7 @@ int main(int argc, char **argv) {
   if (!take_options(argc, argv)) {
     fprintf(stderr,
             "usage: dw_failover [--rounds KIND[*N],...] [--acks N] [--keep] [--lease MS] [--limits P50,MAX,PAUSE99] "
-            "[--loopback] [--leave] [--hang libdwhang.so] [--tls] [--pause MS]\n"
+            "[--loopback] [--leave] [--hang libdwhang.so] [--tls] [--pause MS] [--slow-stops]\n"
             "KIND: kill, slow (likewise, while etcd is), stop, hang (with --hang), switchover, retire, lose, pause, or "
             "a partition: cut, isolate, unplug, "
             "deaf, mute, nopeers, "

@@ -3,7 +3,6 @@
  *   failover.c   the program: its options, the plan of rounds, the figures
  *   cluster.c    etcd and three daemons, each in a network namespace of its own if the machine allows it
  *   load.c       eight writers that go to whoever takes writes, and how long nobody was answered
- *   disk.c       how long the disk lets anybody wait meanwhile
  *   registers.c  clients that write and read a few registers at every level, for the history
  *   exact.c      clients that count, transfer and reserve, each until it knows what came of it
  *   rounds.c     one failover, one switchover, one loss of etcd, one pause
@@ -27,6 +26,7 @@ struct settings {
   int acks;
   bool keep;         /* --on-coordinator-loss=keep */
   bool tls;          /* between nodes */
+  bool slow_stops;   /* a primary's clock is slowed down while it stops, so that its handover never runs out of time */
   unsigned lease_ms;
   int pause_ms;      /* between the requests of each client, except the eight writers while their writes succeed */
   const char *hang;  /* libdwhang.so, for the rounds of that name; NULL: there are none */
@@ -61,6 +61,7 @@ void cluster_signalled(void); /* likewise, from a signal handler */
 bool node_ask(int i, char *reply, size_t cap, const char *words);
 bool node_is(int i, const char *name, const char *value); /* a string of DW.STATUS */
 bool node_state_is(int i, const char *state);             /* its coordinator's */
+uint64_t node_lease_left_ms(int i);                       /* 0: it has no lease, or does not answer */
 int leader(void);                                         /* -1: nobody */
 bool all_follow(int primary);
 int await_cluster(void); /* waits until all nodes follow one primary, and returns it */
@@ -87,12 +88,12 @@ void cluster_plug(int i, bool on); /* the cable; namespaces only */
 void load_start(void);
 void load_stop(void);
 unsigned long load_acks(void);
+void load_await_writes(void); /* until the writers have had some further writes acknowledged */
 /* From now on: the first write that somebody else than `node` acknowledges, and the last one that it does itself. */
 void load_watch(int node);
 void load_forget_first(void);
 uint64_t load_first_elsewhere_us(void); /* 0: none yet */
-uint64_t load_last_there_us(void);      /* 0: none */
-/* When the last one of those was asked for. A client may read an answer late, so only a question that came after another
+/* When the last write that the watched node acknowledged was asked for. A client may read an answer late, so only a question that came after another
  * node's answer tells that both acknowledge. */
 uint64_t load_last_asked_there_us(void);
 /* The longest time without an acknowledgement, from load_gap_begin until now. */
@@ -100,17 +101,6 @@ void load_gap_begin(void);
 uint64_t load_gap_us(void);
 /* How many acknowledged writes are not at this node. */
 unsigned long load_lost(int at);
-
-/* ---- disk.c --------------------------------------------------------------------------------- */
-
-void disk_start(void);
-void disk_stop(void);
-/* The longest that a thread waited for the CPU and for a small file to be on the disk, from disk_wait_begin until now. */
-void disk_wait_begin(void);
-uint64_t disk_wait_us(void);
-/* Judges an outcome that depends on the nodes' timers, and returns `as_expected`. A different outcome ends the program,
- * unless the machine stalled in this round for long enough to explain it. */
-bool timely(bool as_expected, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* ---- registers.c ---------------------------------------------------------------------------- */
 

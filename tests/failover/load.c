@@ -17,6 +17,7 @@
 #define PATIENCE_MS 700
 #define BREATH_MS 2
 #define BATCH 500u
+#define SOME_WRITES 200
 
 struct writer {
   pthread_t thread;
@@ -28,7 +29,7 @@ static struct writer writers[WRITERS];
 static atomic_bool over;
 static atomic_ulong acks;
 static atomic_int watched = -1;
-static atomic_uint_fast64_t last_there_us, last_asked_there_us, first_elsewhere_us, last_us, gap_us;
+static atomic_uint_fast64_t last_asked_there_us, first_elsewhere_us, last_us, gap_us;
 static atomic_uint_fast64_t watched_since_us;
 
 static void acknowledged(const struct writer *w, uint64_t asked_us) {
@@ -39,7 +40,6 @@ static void acknowledged(const struct writer *w, uint64_t asked_us) {
   if (w->at == atomic_load(&watched)) {
     uint64_t last = atomic_load(&last_asked_there_us);
     while (asked_us > last && !atomic_compare_exchange_weak(&last_asked_there_us, &last, asked_us)) continue;
-    atomic_store(&last_there_us, now);
   } else if (asked_us >= atomic_load(&watched_since_us)) { /* not a late reply of an earlier primary */
     atomic_compare_exchange_strong(&first_elsewhere_us, &none, now);
   }
@@ -105,9 +105,13 @@ unsigned long load_acks(void) {
   return atomic_load(&acks);
 }
 
+void load_await_writes(void) {
+  const unsigned long before = load_acks();
+  AWAIT("writes", load_acks() > before + SOME_WRITES);
+}
+
 void load_watch(int at) {
   atomic_store(&watched_since_us, now_us());
-  atomic_store(&last_there_us, 0);
   atomic_store(&last_asked_there_us, 0);
   atomic_store(&watched, at);
   load_forget_first();
@@ -117,9 +121,6 @@ void load_forget_first(void) {
 }
 uint64_t load_first_elsewhere_us(void) {
   return atomic_load(&first_elsewhere_us);
-}
-uint64_t load_last_there_us(void) {
-  return atomic_load(&last_there_us);
 }
 uint64_t load_last_asked_there_us(void) {
   return atomic_load(&last_asked_there_us);

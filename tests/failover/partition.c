@@ -65,43 +65,42 @@ void partition_set(const char *name, int p, bool cut) {
   }
 }
 
-/* Nobody acknowledges anything, once the primary knows what has happened to it. */
+/* No write that is sent after the cut can be confirmed, except by the primary's partner in a split, while the lease
+ * lasts. */
 static void watch_silence(const char *name, int p) {
-  bool split = strcmp(name, "split") == 0;
-  unsigned know_ms = split ? settings.lease_ms : 1000;
-  poll(NULL, 0, (int)know_ms);
+  const bool split = strcmp(name, "split") == 0;
+  if (split) AWAIT("the primary to step down", node_state_is(p, "waiting") || node_state_is(p, "standing"));
   const uint64_t since = now_us();
-  while (now_us() < since + settings.lease_ms * 1500ull) {
+  while (now_us() < since + (settings.lease_ms + 2000) * 1000ull) {
     int l = leader();
-    if (!timely(l < 0 || (!split && l == p), "%s: node %d leads", name, l + 1)) return;
+    ck_assert_msg(l < 0 || (!split && l == p), "%s: node %d leads", name, l + 1);
     poll(NULL, 0, 50);
   }
   /* A writer may read an earlier reply late, so only writes that were sent in this time count. */
   ck_assert_msg(load_last_asked_there_us() < since, "%s: the primary acknowledged writes meanwhile", name);
-  timely(!load_first_elsewhere_us(), "%s: another node acknowledged writes meanwhile", name);
+  ck_assert_msg(!load_first_elsewhere_us(), "%s: another node acknowledged writes meanwhile", name);
 }
 
 void partition_without_failover(const char *name, int number) {
   enum outcome outcome = find(name)->outcome;
   const int p = await_cluster();
-  poll(NULL, 0, 600);
-  unsigned long before = load_acks();
+  load_await_writes();
   load_watch(p);
   partition_set(name, p, true);
   if (outcome == WRITES) {
-    poll(NULL, 0, (int)settings.lease_ms * 3 / 2);
-    AWAIT("writes during the partition", load_acks() > before + 100);
-    timely(!load_first_elsewhere_us(), "%s: another node than %d acknowledged writes", name, p + 1);
+    poll(NULL, 0, (int)settings.lease_ms + 2000);
+    load_await_writes();
+    ck_assert_msg(!load_first_elsewhere_us(), "%s: another node than %d acknowledged writes", name, p + 1);
   } else {
     watch_silence(name, p);
   }
   uint64_t healing = now_us();
   partition_set(name, p, false);
-  before = load_acks();
+  const unsigned long before = load_acks();
   AWAIT("writes after a partition", load_acks() > before);
   unsigned long long first = (now_us() - healing) / 1000;
   const int now = await_cluster();
-  timely(strcmp(name, "split") == 0 || now == p, "%s: node %d has taken over from %d", name, now + 1, p + 1);
+  ck_assert_msg(strcmp(name, "split") == 0 || now == p, "%s: node %d has taken over from %d", name, now + 1, p + 1);
   printf("%3d  %-7s node %d: %s, first write %llu ms after it healed, all follow node %d after %llu ms\n", number, name,
          p + 1, outcome == WRITES ? "went on" : "nobody acknowledged anything", first, now + 1,
          (unsigned long long)(now_us() - healing) / 1000);

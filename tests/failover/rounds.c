@@ -57,49 +57,49 @@ static void heal(const char *kind, int i) {
   }
 }
 
-/* It had its lease, but for what had gone by since the last renewal, and none of it when the other one began. It stops
- * after 4/5 of it, but for what the machine takes to run it. */
-static void check_lease(const char *kind, uint64_t cut, uint64_t noticed_ms) {
-  uint64_t last = load_last_there_us(), elsewhere = load_first_elsewhere_us(), ttl = settings.lease_ms;
-  const uint64_t stall_us = disk_wait_us(); /* may have delayed the last renewal, or the reading of a reply */
-  ck_assert_msg(2 * (noticed_ms + stall_us / 1000) >= ttl, "%s: the lease was taken after %llu ms", kind,
-                (ull)noticed_ms);
-  ck_assert_msg(last < cut + ttl * 1000 + stall_us && load_last_asked_there_us() < elsewhere,
+/* The new primary has waited for the old one's lease, and the two have never acknowledged writes at the same time. A
+ * stall of any process only widens these margins. */
+static void check_lease(const char *kind, uint64_t cut, uint64_t leased_until_ms, uint64_t taken_at_ms) {
+  const uint64_t last = load_last_asked_there_us(), elsewhere = load_first_elsewhere_us();
+  ck_assert_msg(taken_at_ms >= leased_until_ms, "%s: the lease was taken %llu ms before it could expire", kind,
+                (ull)(leased_until_ms - taken_at_ms));
+  ck_assert_msg(last < cut + settings.lease_ms * 1000ull && last < elsewhere,
                 "%s: the old primary acknowledged for %llu ms, the new one after %llu ms", kind,
                 (ull)(last - cut) / 1000, (ull)(elsewhere - cut) / 1000);
 }
 
 static uint64_t failover(const char *kind, int number) {
-  await_cluster();
-  poll(NULL, 0, 600); /* some writes, a renewal: the rounds must not depend on each other */
-  int old = await_cluster();
-  if (strcmp(kind, "slow") == 0) { /* and the primary keeps its lease */
+  const int first_primary = await_cluster();
+  load_await_writes();
+  if (strcmp(kind, "slow") == 0) {
     etcd_slow(true);
-    poll(NULL, 0, (int)settings.lease_ms * 2);
-    const int first = old;
-    old = await_cluster();
-    timely(old == first, "slow: node %d has taken over from node %d", old + 1, first + 1);
+    poll(NULL, 0, (int)settings.lease_ms);
+    ck_assert_msg(await_cluster() == first_primary, "slow: node %d has lost its lease", first_primary + 1);
   }
+  const uint64_t settling_ms = wall_ms(); /* a stall can make a short lease expire even before the fault */
+  const int old = await_cluster();
+  const uint64_t asked_ms = wall_ms(), leased_until_ms = asked_ms + node_lease_left_ms(old);
   load_watch(old);
   uint64_t began = now_us(), wall = wall_ms(), took = 0;
   hurt_it(kind, old);
   uint64_t cut = now_us(); /* at the latest: that takes a moment, too */
   load_forget_first();
   AWAIT("a write that another node acknowledges", load_first_elsewhere_us());
-  uint64_t first = (load_first_elsewhere_us() - began) / 1000, noticed, promoted;
+  uint64_t first = (load_first_elsewhere_us() - began) / 1000, promoted_at_ms;
   int now = leader();
   AWAIT("the new primary", (now = leader()) >= 0 && now != old);
   /* The lines are on their way to the disk. */
-  AWAIT("the audit line", (promoted = audit_time(now, "promoted", &took)) >= wall);
-  promoted -= wall;
-  noticed = audit_time(now, "lease-taken", &took) - took - wall;
-  if (strcmp(kind, "kill") != 0 && strcmp(kind, "slow") != 0) check_lease(kind, cut, noticed);
+  AWAIT("the audit line", (promoted_at_ms = audit_time(now, "promoted", &took)) >= settling_ms);
+  const uint64_t taken_at_ms = audit_time(now, "lease-taken", &took);
+  const long long promoted = (long long)(promoted_at_ms - wall), noticed = (long long)(taken_at_ms - took - wall);
+  if (strcmp(kind, "kill") != 0 && strcmp(kind, "slow") != 0)
+    check_lease(kind, cut, leased_until_ms > asked_ms ? leased_until_ms : 0, taken_at_ms);
   uint64_t healing = now_us();
   heal(kind, old);
   await_cluster();
-  printf("%3d  %-7s node %d -> %d  noticed %5llu ms  promoted %5llu ms  first write %5llu ms  old one follows %5llu ms "
+  printf("%3d  %-7s node %d -> %d  noticed %5lld ms  promoted %5lld ms  first write %5llu ms  old one follows %5llu ms "
          "after it is back\n",
-         number, kind, old + 1, now + 1, (ull)noticed, (ull)promoted, (ull)first, (ull)(now_us() - healing) / 1000);
+         number, kind, old + 1, now + 1, noticed, promoted, (ull)first, (ull)(now_us() - healing) / 1000);
   fflush(stdout);
   return first;
 }
@@ -111,20 +111,20 @@ static uint64_t switchover(int number) {
   const int from = await_cluster();
   int to = (from + 1 + number / 2 % (NODES - 1)) % NODES; /* everybody gets everybody's place */
   const char *none = "127.0.0.1";
-  snprintf(words, sizeof words, "switchover %s:%d %s:%d", node[from].host ? node[from].host : none,
+  snprintf(words, sizeof words, "switchover --timeout 30s %s:%d %s:%d", node[from].host ? node[from].host : none,
            node[from].resp_port, node[to].host ? node[to].host : none, node[to].resp_port);
-  poll(NULL, 0, 300);
+  load_await_writes();
   load_watch(from);
   load_gap_begin();
   uint64_t began = now_us();
   int code = tool(words, false);
   uint64_t asked = now_us();
-  if (!timely(code == 0, "dabbawal %s: exit code %d, see tool.log", words, code)) return 0;
+  ck_assert_msg(code == 0, "dabbawal %s: exit code %d, see %s/tool.log", words, code, dir);
   AWAIT("a write that the new primary acknowledges", load_first_elsewhere_us());
-  if (!timely(await_cluster() == to, "node %d is not the primary after its switchover", to + 1)) return 0;
+  ck_assert_msg(await_cluster() == to, "node %d is not the primary after its switchover", to + 1);
   ck_assert_msg(load_last_asked_there_us() < load_first_elsewhere_us(), "both acknowledged");
   uint64_t followed = now_us();
-  poll(NULL, 0, 300);
+  load_await_writes();
   uint64_t gap = load_gap_us() / 1000;
   printf("%3d  switchover node %d -> %d  tool %4llu ms  writes paused %4llu ms  all follow after %4llu ms\n", number,
          from + 1, to + 1, (ull)(asked - began) / 1000, (ull)gap, (ull)(followed - began) / 1000);
@@ -146,7 +146,7 @@ static bool handed_over(int i) {
 /* The primary is stopped in good order: it hands over first. */
 static uint64_t retire(int number) {
   const int from = await_cluster();
-  poll(NULL, 0, 300);
+  load_await_writes();
   load_watch(from);
   load_gap_begin();
   uint64_t began = now_us();
@@ -154,7 +154,7 @@ static uint64_t retire(int number) {
   uint64_t ended = now_us();
   ck_assert_msg(code == 0, "a primary that was told to stop ended with %d", code);
   AWAIT("a write that the new primary acknowledges", load_first_elsewhere_us());
-  const bool planned = timely(handed_over(from), "node %d did not hand over", from + 1);
+  ck_assert_msg(handed_over(from), "node %d did not hand over", from + 1);
   int to = leader();
   AWAIT("the new primary", (to = leader()) >= 0 && to != from);
   uint64_t gap = load_gap_us() / 1000;
@@ -163,7 +163,7 @@ static uint64_t retire(int number) {
   printf("%3d  retire  node %d -> %d  stopped after %4llu ms  writes paused %4llu ms\n", number, from + 1, to + 1,
          (ull)(ended - began) / 1000, (ull)gap);
   fflush(stdout);
-  return !planned ? 0 : gap ? gap : 1;
+  return gap ? gap : 1;
 }
 
 /* ---- without a new primary ------------------------------------------------------------------------ */
@@ -175,8 +175,7 @@ static void lose_coordinator(int number) {
   etcd_hang(true);
   AWAIT("the primary to go on without etcd", node_state_is(l, "kept"));
   poll(NULL, 0, (int)settings.lease_ms + 1000); /* longer than any lease */
-  unsigned long before = load_acks();
-  AWAIT("writes while etcd hangs", load_acks() > before + 100);
+  load_await_writes();
   int fd = resp_connect_to(node[l].host, node[l].resp_port, 60000);
   ck_assert(resp_ask(fd, reply, sizeof reply, "DW.MODE ASYNC"));
   ck_assert(resp_ask(fd, reply, sizeof reply, "SET async 1"));
@@ -199,7 +198,7 @@ static void paused(int number) {
   for (int i = 0; i < NODES; i++) AWAIT("the pause to be seen", knows_of_pause(i));
   const int l = await_cluster();
   node_kill9(l);
-  for (uint64_t until = now_us() + settings.lease_ms * 1600ull; now_us() < until; poll(NULL, 0, 100))
+  for (uint64_t until = now_us() + (settings.lease_ms + 3000) * 1000ull; now_us() < until; poll(NULL, 0, 100))
     ck_assert_msg(leader() < 0, "node %d took over while failover was paused", leader() + 1);
   ck_assert_int_eq(tool("resume", true), 0);
   AWAIT("a failover after the pause", leader() >= 0);
