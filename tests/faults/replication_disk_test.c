@@ -23,6 +23,7 @@
 
 static char root[200], disk[256], dir[300], ballast[300];
 static dw_options options;
+static dw_write_options write_options;
 static dw_engine *e;
 static bool mounted;
 
@@ -52,8 +53,9 @@ static void setup(void) {
   dw_options_init(&options);
   options.segment_bytes = 1u << 20;
   options.memtable_bytes = 1u << 20;
-  options.ack_timeout_ms = 300;
+  options.ack_timeout_ms = AWAIT_MS;
   options.log = quiet;
+  write_options = (dw_write_options){0};
 }
 
 static void teardown(void) {
@@ -70,7 +72,7 @@ static int put(int i, dw_lsn *lsn) {
   static char val[10000];
   for (size_t k = 0; k < sizeof val; k++) val[k] = (char)(rand() >> 8);
   memcpy(val, &i, sizeof i);
-  return dw_put(e, NULL, &i, sizeof i, val, sizeof val, lsn);
+  return dw_put(e, &write_options, &i, sizeof i, val, sizeof val, lsn);
 }
 
 static int get(int i) {
@@ -96,6 +98,7 @@ START_TEST(a_full_disk_refuses_writes_serves_reads_and_takes_writes_again_once_t
     if (rc == DW_NO_SPACE) ck_assert_ptr_nonnull(strstr(dw_last_error(), dir));
     full += rc == DW_NO_SPACE;
     state[i++] = rc == DW_OK ? 1 : lsn ? 2 : 3;
+    write_options.timeout_ms = 300; /* only the first write must succeed; the others may wait for space in vain */
   }
   ck_assert_int_eq(get(0), DW_OK);
   dw_status s;

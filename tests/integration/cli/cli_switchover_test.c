@@ -10,9 +10,11 @@
 
 #include "replication/cli/commands.h"
 #include "replication/server/config/config.h"
+#include "tests/preload/clock.h"
 #include "tests/support/check_main.h"
 
 #define LINES 5
+#define TIMEOUT_MS 900
 
 struct line {
   const char *asked, *answer; /* words as they are sent; a reply without its end, NULL: none, until the asker goes */
@@ -59,6 +61,7 @@ static void *play(void *arg) {
       n->other |= !l->asked || strcmp(l->asked, words) != 0;
       if (!n->other && !l->answer) {
         n->heard++;
+        test_clock_skip_ms(TIMEOUT_MS);
         while (recv(fd, words, sizeof words, 0) > 0) {
         }
         close(fd);
@@ -132,11 +135,11 @@ START_TEST(a_switchover_that_fails_leaves_no_cluster_without_a_primary) {
 END_TEST
 
 /* What it says on stderr. */
-static int timed_switchover(int from, int to, const char *timeout, char *said, size_t cap) {
+static int timed_switchover(int from, int to, char *said, size_t cap) {
   char a[20], b[20], ms[20], *argv[] = {(char[]){"switchover"}, a, b, (char[]){"--timeout"}, ms, NULL};
   snprintf(a, sizeof a, "%d", from);
   snprintf(b, sizeof b, "%d", to);
-  snprintf(ms, sizeof ms, "%s", timeout);
+  snprintf(ms, sizeof ms, "%d", TIMEOUT_MS);
   FILE *f = tmpfile();
   int old = dup(STDERR_FILENO);
   ck_assert(f && old >= 0 && dup2(fileno(f), STDERR_FILENO) >= 0);
@@ -160,6 +163,8 @@ START_TEST(a_node_that_hangs_costs_no_more_than_the_timeout_and_the_state_is_tol
        {FOLLOWS, {"DW.PROMOTE HANDOVER TIMEOUT", NULL}},
        "is still the primary, but the target node may yet take over"},
   };
+  test_clock_start();
+  test_clock_slow_down(50); /* only the request that a node leaves unanswered may time out */
   for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
     struct node from, to;
     struct timespec start, now;
@@ -167,11 +172,12 @@ START_TEST(a_node_that_hangs_costs_no_more_than_the_timeout_and_the_state_is_tol
     begin(&from, cases[i].from);
     begin(&to, cases[i].to);
     clock_gettime(CLOCK_MONOTONIC, &start);
-    int code = timed_switchover(from.port, to.port, "900", said, sizeof said);
+    int code = timed_switchover(from.port, to.port, said, sizeof said);
     clock_gettime(CLOCK_MONOTONIC, &now);
     ck_assert_int_eq(code, EXIT_RUNTIME);
     ck_assert_msg(strstr(said, cases[i].says) != NULL, "case %zu: %s", i, said);
-    ck_assert_msg(now.tv_sec - start.tv_sec < 10, "case %zu took %ld s", i, (long)(now.tv_sec - start.tv_sec));
+    const long took_ms = (now.tv_sec - start.tv_sec) * 1000 + (now.tv_nsec - start.tv_nsec) / 1000000;
+    ck_assert_msg(took_ms < 3L * TIMEOUT_MS, "case %zu took %ld ms", i, took_ms);
     end(&from);
     end(&to);
   }
@@ -181,6 +187,7 @@ END_TEST
 int main(void) {
   Suite *s = suite_create("switchover");
   TCase *t = tcase_create("switchover");
+  tcase_add_checked_fixture(t, NULL, test_clock_end);
   tcase_add_test(t, a_switchover_that_fails_leaves_no_cluster_without_a_primary);
   tcase_add_test(t, a_node_that_hangs_costs_no_more_than_the_timeout_and_the_state_is_told);
   suite_add_tcase(s, t);

@@ -10,6 +10,7 @@
 
 #include "dabbawal_admin.h"
 #include "dabbawal_server.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/etcd_proc.h"
@@ -45,6 +46,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   if (etcd.pid) etcd_kill9(&etcd);
   env_remove_tree(env_posix(), dir);
 }
@@ -278,6 +280,7 @@ static bool sees(struct member *m, const struct member *primary) {
 START_TEST(coordinated_engines_take_turns_in_one_process) {
   struct member m[2];
   etcd_start(&etcd, dir);
+  test_clock_start();
   for (int i = 0; i < 2; i++) describe(&m[i], i + 1, etcd.client_port, m[!i].listen.s);
   for (int i = 0; i < 2; i++) OK(join(&m[i]));
   for (int round = 0; round < 3; round++) {
@@ -292,7 +295,9 @@ START_TEST(coordinated_engines_take_turns_in_one_process) {
     const dw_write_options hasty = {.mode = DW_ASYNC, .durability = DW_DURABILITY_OS};
     OK(dw_put(primary->db, &hasty, "large", 5, large, sizeof large, NULL));
     OK(dw_put(primary->db, &hasty, &key, 1, "v", 1, NULL));
+    test_clock_slow_down(10); /* dw_close gives the follower only 0.5 s to answer and 2 s to get the last writes */
     OK(dw_close(primary->db));
+    test_clock_resume();
     ck_assert(!heard[at].is_primary);
     AWAIT("the takeover", heard[!at].is_primary);
     OK(join(primary));

@@ -291,7 +291,7 @@ END_TEST
 /* The record still names it. What a restart finds is no more than what the restart before made: an empty follower. */
 START_TEST(a_primary_whose_directory_was_emptied_begins_no_second_cluster_however_often_it_starts) {
   char reply[200];
-  only_node(5000);
+  only_node(LEASE_MS);
   daemon_start(&node);
   AWAIT("it leads", opened_as("primary"));
   resp_once(node.resp_port, reply, sizeof reply, "SET k v");
@@ -316,14 +316,14 @@ static int release_name(void) {
 }
 
 START_TEST(a_name_is_one_cluster_s_until_it_is_released) {
-  only_node(5000);
+  only_node(LEASE_MS);
   daemon_start(&node);
   AWAIT("it leads", opened_as("primary"));
-  lone_node(&stranger, "test", 5000);
+  lone_node(&stranger, "test", LEASE_MS);
   daemon_start(&stranger);
   AWAIT("so does the other one", status_has(&stranger, "\"state\":\"leading\""));
   ck_assert_int_eq(daemon_stop(&stranger), 0);
-  lone_node(&stranger, "shop", 5000);
+  lone_node(&stranger, "shop", LEASE_MS);
   daemon_start(&stranger);
   AWAIT("it is told", status_has(&stranger, "\"stranger\":true"));
   ck_assert(status_has(&stranger, "\"role\":\"follower\"") && status_has(&stranger, "--data"));

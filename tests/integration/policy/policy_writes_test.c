@@ -117,13 +117,12 @@ START_TEST(alternating_conditional_writes_each_get_their_own_need) {
   enum { WRITES = 600 };
   static dw_lsn lsn[WRITES];
   dw_batch *b = dw_batch_create();
+  OK(dw_overload_target_set(e, DW_MAX_OVERLOAD_TARGET_MS)); /* admission control must not refuse a write for a delay */
   for (unsigned i = 0; i < WRITES; i++) {
     dw_batch_clear(b);
     OK(dw_batch_add(b, i % 2 ? "pay:n" : "log:n", 5, 1, NULL));
     const dw_write_options patient = {.timeout_ms = AWAIT_MS};
-    int rc; /* the policies turn admission control on, and it refuses writes on a slow machine */
-    while ((rc = dw_write_async(e, &patient, b, keep_lsn, &lsn[i])) == DW_OVERLOADED) OK(dw_drain(e, AWAIT_MS));
-    OK(rc);
+    OK(dw_write_async(e, &patient, b, keep_lsn, &lsn[i]));
   }
   dw_batch_destroy(b);
   OK(dw_drain(e, AWAIT_MS));
@@ -146,7 +145,7 @@ START_TEST(policies_and_membership_changes_do_not_break_each_other) {
   OK(set("pay:", (dw_policy){.mode = DW_SYNC, .acks = 1}));
   ck_assert_int_eq(dw_cluster_set(e, "acks", "2", NULL), DW_INVALID);
   OK(set("pay:", (dw_policy){.mode = DW_SYNC}));
-  OK(dw_cluster_set(e, "acks", "2", NULL));
+  OK(dw_cluster_set(e, "acks", "2", &(dw_member_options){.timeout_ms = AWAIT_MS}));
   ck_assert_int_eq(set("a", (dw_policy){.mode = DW_SYNC, .acks = 1}), DW_INVALID);
   ck_assert_uint_eq(acks_of_put(&(dw_write_options){.mode = DW_SYNC, .acks = 1}, "pay:1"), 2);
   OK(dw_policy_list(e, NULL, 0, &count));

@@ -260,12 +260,24 @@ START_TEST(test_a_stop_does_not_wait_for_followers_and_tells_who_is_in_doubt) {
 }
 END_TEST
 
+/* How many clients' commands stay in their input buffers. */
+static int blocked_clients(int fd) {
+  static char got[16384];
+  int n = 0;
+  talk_send(fd, "CLIENT LIST\r\n");
+  talk_reply(fd, got, sizeof got);
+  for (const char *at = got; (at = strstr(at, "qbuf=")); at += 5) n += at[5] != '0';
+  return n;
+}
+
 START_TEST(test_a_stop_does_not_wait_for_an_answer_of_the_primary) {
   char got[256];
   proxy_mode(proxy, PROXY_STALL);
   talk(f, "DW.READ STRONG WAIT 60000\r\n", "+OK\r\n");
   talk_send(f, "GET a\r\n");
-  usleep(100000); /* most likely it waits by now; else it is told the same when it comes */
+  const int other = talk_connect(resp_server_port(at_follower));
+  AWAIT("the read to wait", blocked_clients(other) == 2); /* the client that asks also counts */
+  close(other);
   uint64_t begin = now_ms();
   dw_stop(follower->e);
   talk_reply(f, got, sizeof got);
@@ -295,16 +307,6 @@ START_TEST(test_a_refused_write_does_not_overtake_one_in_doubt) {
   close(other);
 }
 END_TEST
-
-/* How many clients' commands stay in their input buffers. */
-static int blocked_clients(int fd) {
-  static char got[16384];
-  int n = 0;
-  talk_send(fd, "CLIENT LIST\r\n");
-  talk_reply(fd, got, sizeof got);
-  for (const char *at = got; (at = strstr(at, "qbuf=")); at += 5) n += at[5] != '0';
-  return n;
-}
 
 /* Two clients try to get a lock. What became of the first one's write is open, and can't be seen; it is committed in
  * the end, and he is told so. */

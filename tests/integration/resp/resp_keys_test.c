@@ -7,6 +7,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/format/format_upgrade_policy.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/resp_fixture.h"
@@ -59,13 +60,14 @@ START_TEST(the_first_write_that_needs_format_2_is_done_in_its_turn_though_the_cl
 }
 END_TEST
 
-/* A server waits for its peers in its first two seconds (format_upgrade.c). On a busy machine they may take longer. */
-static void set_first_deadline(int to, double started_s) {
-  static const char command[] = "SETEX a 9000 2\r\n";
-  if (strcmp(ask(to, command), OK) != 0) {
-    ck_assert_msg(mono_s() - started_s > 1.9, "refused too soon: %.200s", reply);
-    AWAIT("the peers", strcmp(ask(to, command), OK) == 0);
-  }
+/* A server waits for its peers in its first two seconds (format_upgrade.c). They must not run out. */
+static void prolong_wait_for_peers(void) {
+  test_clock_slow_down(5);
+}
+
+static void set_first_deadline(int to) {
+  ck_assert_str_eq(ask(to, "SETEX a 9000 2\r\n"), OK);
+  test_clock_resume();
   talk(to, "PERSIST a\r\n", ":1\r\n");
 }
 
@@ -74,9 +76,9 @@ START_TEST(the_first_deadline_may_come_right_after_a_restart) {
   talk(fd, "SET a 1\r\n", OK);
   stop_server();
   node_reopen(primary);
-  const double started_s = mono_s();
+  prolong_wait_for_peers();
   start_server();
-  set_first_deadline(fd, started_s);
+  set_first_deadline(fd);
 }
 END_TEST
 
@@ -90,12 +92,13 @@ START_TEST(the_first_deadline_may_come_right_after_a_failover) {
   for (int i = 1; i < 3; i++) await_same(&three.node[0], &three.node[i]);
   AWAIT("that the nodes have met", knows_that_all_read_format_2(&three.node[1]));
   node_close(&three.node[0]);
-  AWAIT("the promotion", dw_promote(three.node[1].e, NULL) == DW_OK);
+  ck_assert_msg(dw_promote(three.node[1].e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK, "%s",
+                dw_last_error());
   await_streaming(&three.node[1], 1);
-  const double started_s = mono_s();
+  prolong_wait_for_peers();
   ck_assert_int_eq(resp_server_start(three.node[1].e, &(struct resp_options){.listen = "127.0.0.1:0"}, &s), DW_OK);
   const int to = talk_connect(resp_server_port(s));
-  set_first_deadline(to, started_s);
+  set_first_deadline(to);
   close(to);
   resp_server_stop(s);
   cluster_free(&three);
@@ -258,6 +261,7 @@ END_TEST
 int main(void) {
   Suite *s = suite_create("resp_keys");
   TCase *t = tcase_create("all");
+  tcase_add_checked_fixture(t, test_clock_start, test_clock_end);
   tcase_add_checked_fixture(t, resp_fixture_start, resp_fixture_end);
   tcase_add_loop_test(t, the_first_write_that_needs_format_2_is_done_in_its_turn_though_the_client_says_no_more, 0,
                       sizeof firsts / sizeof *firsts);

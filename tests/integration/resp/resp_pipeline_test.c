@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "replication/server/resp/client/dial.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/certs.h"
 #include "tests/support/check_main.h"
@@ -295,6 +296,7 @@ static bool has_scripts;
 
 static void setup_follower(void) {
   char reply[300];
+  test_clock_start();
   resp_fixture_start();
   proxy = proxy_start(primary->port);
   node_follow_port(&cluster.node[1], proxy_port(proxy));
@@ -307,6 +309,7 @@ static void setup_follower(void) {
 }
 
 static void teardown_follower(void) {
+  test_clock_end();
   dw_stop(primary->e); /* ends the writes that wait for the follower */
   node_close(&cluster.node[1]);
   proxy_stop(proxy);
@@ -461,11 +464,15 @@ END_TEST
 /* The read times out with the first write. The last write was sent later, and commits before its own timeout. */
 START_TEST(test_a_repeated_read_does_not_show_a_later_write) {
   char reply[500];
-  talk(fd, "DW.MODE SYNC 1 TIMEOUT 1200\r\n", "+OK\r\n");
+  const dw_lsn lsn = status().written_lsn;
+  talk(fd, "DW.MODE SYNC 1 TIMEOUT 30000\r\n", "+OK\r\n");
   proxy_mode(proxy, PROXY_STALL);
   talk_send(fd, "SET k 1\r\nGET k\r\nSET other 1\r\n");
-  poll(NULL, 0, 800); /* separates the deadlines; the check below holds for any timing */
+  AWAIT("the first writes to be logged", status().written_lsn == lsn + 2);
+  test_clock_skip_ms(15000);
   talk_send(fd, "SET k 2\r\n");
+  AWAIT("the last write to be logged", status().written_lsn == lsn + 3);
+  test_clock_skip_ms(15000);
   expect_error("-");
   proxy_mode(proxy, PROXY_PASS);
   talk_reply(fd, reply, sizeof reply);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "replication/server/resp/exec/script_cache.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/resp_fixture.h"
@@ -20,6 +21,17 @@ static char reply[20000];
 static void setup(void) {
   server_options.script_timeout_ms = NO_HURRY_MS;
   resp_fixture_start();
+}
+
+static void teardown(void) {
+  test_clock_end();
+  resp_fixture_end();
+}
+
+static unsigned long long blocked_clients(void) {
+  struct resp_metrics m;
+  resp_server_metrics(server, &m);
+  return m.blocked_clients;
 }
 
 static void restart(void) {
@@ -90,6 +102,7 @@ END_TEST
 START_TEST(test_scripts_that_one_transaction_loads_share_their_time) {
   static char slow[300000];
   for (size_t i = 0; i < sizeof slow; i++) slow[i] = " or a"[i % 5];
+  test_clock_start();
   server_options.script_timeout_ms = 30;
   restart();
   talk_send(fd, "MULTI\r\n*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$300008\r\nreturn a");
@@ -97,10 +110,8 @@ START_TEST(test_scripts_that_one_transaction_loads_share_their_time) {
   talk(fd, "\r\nSCRIPT LOAD return\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n");
   expect_part(fd, "the slow one", "--script-timeout");
   expect_part(fd, "the next", "--script-timeout");
-  do { /* a busy machine may stop any script */
-    talk(fd, "MULTI\r\nSCRIPT LOAD return\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n*1\r\n");
-    talk_reply(fd, reply, sizeof reply);
-  } while (reply[0] != '$');
+  test_clock_slow_down(300); /* the next transaction has its own 30 ms, which must not run out */
+  talk(fd, "MULTI\r\nSCRIPT LOAD return\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n*1\r\n$40\r\n");
 }
 END_TEST
 
@@ -342,15 +353,24 @@ END_TEST
 START_TEST(test_a_follower_runs_scripts_that_only_read) {
   struct cluster_node *follower = &cluster.node[1];
   struct resp_server *there;
+  test_clock_start();
   follower->reads = 1; /* which keeps the cluster at format 1 */
   node_follow(follower, &cluster.node[0]);
   node_open(follower);
   await_streaming(&cluster.node[0], 1);
-  restart(); /* a new server waits for its peers' formats, and a timeout in that wait must not fail a script */
-  talk(fd, "DW.MODE DEFAULT TIMEOUT 1\r\n", "+OK\r\n");
-  AWAIT("a script that gets its turn within 1 ms",
-        (talk_send(fd, EVAL("return 1")), talk_reply(fd, reply, sizeof reply), !strstr(reply, "-TIMEOUT")));
-  ck_assert_str_eq(reply, ":1\r\n");
+  server_options.threads = 1;
+  test_clock_slow_down(20);
+  restart(); /* a new server waits 2 s for its peers' formats, and a timeout in that wait must not fail a script */
+  talk(fd, "DW.MODE DEFAULT TIMEOUT 500\r\n", "+OK\r\n");
+  talk_send(fd, EVAL("return 1"));
+  AWAIT("the script to wait", blocked_clients() == 1);
+  test_clock_skip_ms(500);
+  const int other = talk_connect(resp_server_port(server));
+  for (int i = 0; i < 2; i++) talk(other, "PING\r\n", "+PONG\r\n"); /* the loop runs its timers in between */
+  close(other);
+  test_clock_skip_ms(1500);
+  talk_expect(fd, ":1\r\n");
+  test_clock_resume();
   talk(fd, "DW.MODE DEFAULT\r\n", "+OK\r\n");
   answers("return redis.call('incrby', 'n', 7)", ":7");
   is_stopped("redis.call('expire', 'n', 9999)", "format 1");
@@ -396,10 +416,9 @@ int main(void) {
   TCase *alone = tcase_create("alone"), *t = tcase_create("server");
   tcase_add_test(alone, test_a_small_stack_is_not_overrun);
   tcase_add_test(alone, test_a_full_cache_keeps_what_is_loaded_or_used);
-  tcase_add_checked_fixture(t, setup, resp_fixture_end);
+  tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, test_time_is_bounded_wherever_it_is_spent);
   tcase_add_test(t, test_a_script_wakes_a_blocked_client_and_never_blocks_itself);
-  tcase_add_test(t, test_scripts_that_one_transaction_loads_share_their_time);
   tcase_add_test(t, test_no_memory_limit_lets_a_string_grow_too_long_for_cjson);
   tcase_add_test(t, test_every_byte_of_a_long_string_counts_for_its_hash);
   tcase_add_test(t, test_equal_long_strings_are_one_string_across_collections);
@@ -412,6 +431,7 @@ int main(void) {
   tcase_add_test(t, test_a_script_that_is_begun_again_counts_once);
   tcase_add_test(t, test_readers_go_on_beside_a_script_until_it_is_killed);
   tcase_add_test(t, test_a_write_is_not_held_by_all_slow_scripts_behind_it);
+  tcase_add_test(t, test_scripts_that_one_transaction_loads_share_their_time);
   tcase_add_test(t, test_a_follower_runs_scripts_that_only_read);
   tcase_add_test(t, test_the_keys_that_a_script_reads_are_tracked);
   suite_add_tcase(s, alone);

@@ -99,7 +99,7 @@ static void go_on(void) {
 }
 
 static void promote(int i) {
-  int rc = dw_promote(cluster.node[i].e, NULL);
+  int rc = dw_promote(cluster.node[i].e, &(dw_promote_options){.timeout_ms = AWAIT_MS});
   if (rc) ck_abort_msg("node %d is not promoted: %s: %s", i, dw_rc_name(rc), dw_last_error());
 }
 

@@ -10,7 +10,19 @@
 #include <unistd.h>
 
 #include "tests/integration/cli/programs_fixture.h"
+#include "tests/preload/clock.h"
 #include "tests/support/check_main.h"
+
+/* A stopping daemon waits only briefly for its last log lines, and takes a signal that comes a second after the first
+ * for a second request. These times must not run out. */
+static void slow_down_shutdown(void) {
+  test_clock_slow_down(50);
+}
+
+static void start_clock(void) {
+  test_clock_start();
+  test_clock_skip_ms(60000); /* the wait for a reload ends by the real wall clock, so the slowed one must stay ahead */
+}
 
 static void refused(const char *line, int code, const char *says) {
   ck_assert_msg(run("x", run_primary, line) == code, "%s: %s", line, slurp("x.err"));
@@ -65,12 +77,15 @@ START_TEST(signals_stop_cleanly_also_when_they_come_twice_and_reopen_the_log) {
   await_text("p.old", "2'; use SIGHUP to reopen");
   kill(p, SIGHUP);
   await_text("p.log", "log file reopened");
+  slow_down_shutdown();
   kill(p, SIGINT);
   ck_assert_int_eq(finish(p), EXIT_OK);
+  test_clock_resume();
   ck_assert_ptr_nonnull(strstr(slurp("p.log"), "stopped"));
   ck_assert_int_ne(access("p.pid", F_OK), 0);
   p = start("p", run_primary, "--data p --listen 0");
   await_text("p.err", "ready role=primary");
+  slow_down_shutdown();
   kill(p, SIGTERM); /* twice at once, as by timeout(1) */
   kill(p, SIGINT);
   ck_assert_int_eq(finish(p), EXIT_OK);
@@ -112,6 +127,7 @@ START_TEST(a_daemon_that_waits_for_its_role_stops_as_asked) {
                   "--data p --node-id 1 --listen 127.0.0.1:0 --advertise 127.0.0.1:9 --peers 127.0.0.1:8,127.0.0.1:7 "
                   "--cluster-name c --coordinator etcd://127.0.0.1:1");
   await_text("p.err", "waiting for a role");
+  slow_down_shutdown();
   kill(p, SIGTERM);
   ck_assert_int_eq(finish(p), EXIT_OK);
   ck_assert_ptr_nonnull(strstr(slurp("p.err"), "stopping: "));
@@ -120,7 +136,7 @@ END_TEST
 
 /* A coordinator that takes connections and never answers holds up the end of a daemon that talks to it. */
 START_TEST(who_keeps_asking_a_slow_daemon_to_stop_is_obeyed_at_once) {
-  int status, port, fd = listen_somewhere(&port);
+  int port, fd = listen_somewhere(&port);
   char line[300];
   snprintf(line, sizeof line,
            "--data p --node-id 1 --listen 127.0.0.1:0 --advertise 127.0.0.1:9 --peers 127.0.0.1:8,127.0.0.1:7 "
@@ -129,16 +145,18 @@ START_TEST(who_keeps_asking_a_slow_daemon_to_stop_is_obeyed_at_once) {
   pid_t p = start("p", run_primary, line);
   await_text("p.err", "waiting for a role");
   int asker = accept(fd, NULL, NULL); /* it is asking now, and will wait for two minutes */
-  time_t first = time(NULL);
-  do { /* again and again */
-    ck_assert_msg(time(NULL) - first < AWAIT_S, "it has not ended");
-    kill(p, SIGTERM);
-    nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
-  } while (waitpid(p, &status, WNOHANG) != p);
+  slow_down_shutdown();
+  kill(p, SIGTERM);
+  await_text("p.err", "stopping: ");
+  kill(p, SIGUSR1); /* its log line shows that the signal thread has noted the time of the first signal */
+  await_text("p.err", "ignoring the signal");
+  test_clock_skip_ms(2000);
+  kill(p, SIGTERM);
+  const int code = finish(p);
   close(asker);
   close(fd);
   ck_assert_ptr_nonnull(strstr(slurp("p.err"), "received a second stop signal"));
-  ck_assert_int_eq(WEXITSTATUS(status), EXIT_RUNTIME);
+  ck_assert_int_eq(code, EXIT_RUNTIME);
 }
 END_TEST
 
@@ -146,6 +164,7 @@ int main(void) {
   Suite *s = suite_create("server_exit");
   TCase *t = tcase_create("daemons");
   tcase_add_checked_fixture(t, setup, teardown);
+  tcase_add_checked_fixture(t, start_clock, test_clock_end);
   tcase_set_timeout(t, 120);
   tcase_add_test(t, each_start_that_fails_says_why_in_one_line_and_in_its_exit_code);
   tcase_add_test(t, signals_stop_cleanly_also_when_they_come_twice_and_reopen_the_log);

@@ -14,8 +14,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/daemons.h"
+#include "tests/support/resp_talk.h"
 #include "wal/wal.h"
 
 #define WRITERS 8
@@ -33,6 +35,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   daemon_kill9(&primary);
   for (int i = 0; i < 2; i++) daemon_kill9(&follower[i]);
   env_remove_tree(env_posix(), dir);
@@ -45,12 +48,14 @@ static void start_cluster(const char *mode, int acks, const char *ack, const cha
   daemon_add_flag(&primary, "--acks=%d", acks);
   daemon_add_flag(&primary, "--ack=%s", ack);
   daemon_add_flag(&primary, "--durability=%s", durability);
-  daemon_add_flag(&primary, "--ack-timeout=3000");
+  daemon_add_flag(&primary, "--ack-timeout=30s");
+  daemon_add_flag(&primary, "--peer-timeout=60s");
   daemon_start(&primary);
   for (int i = 0; i < followers; i++) {
     follower[i].exe = "dabbawal-follower";
     snprintf(follower[i].data, sizeof follower[i].data, "%s/follower%d", dir, i);
     daemon_add_flag(&follower[i], "--primary=127.0.0.1:%d", primary.listen_port);
+    daemon_add_flag(&follower[i], "--peer-timeout=60s");
     daemon_start(&follower[i]);
   }
 }
@@ -262,14 +267,17 @@ START_TEST(either_side_killed_again_and_again_under_load_converges_with_nothing_
 END_TEST
 
 START_TEST(an_unacknowledged_sync_write_is_in_doubt_and_seen_on_no_node_until_it_is_acked) {
-  char reply[256];
+  char reply[512];
+  test_clock_start();
   start_cluster("sync", 1, "durable", "disk", 1);
   AWAIT("follower", streaming(1));
   process_pause(follower[0].pid, true);
   int fd = resp_connect(primary.resp_port);
-  ck_assert(resp_ask(fd, reply, sizeof reply, "DW.MODE SYNC 1 TIMEOUT 300"));
-  do ck_assert(resp_ask(fd, reply, sizeof reply, "SET doubtful yes"));
-  while (strncmp(reply, "-TIMEOUT ", 9) == 0); /* the write may time out before it is logged */
+  ck_assert(resp_ask(fd, reply, sizeof reply, "DW.MODE SYNC 1 TIMEOUT 20000"));
+  talk_send(fd, "SET doubtful yes\r\n");
+  AWAIT("the write to be logged", status_number(primary.resp_port, "written_lsn") == 1);
+  test_clock_skip_ms(20000);
+  talk_reply(fd, reply, sizeof reply);
   ck_assert_msg(strncmp(reply, "-INDOUBT lsn=1 ", 15) == 0, "%s", reply);
   ck_assert(resp_ask(fd, reply, sizeof reply, "GET doubtful"));
   ck_assert_str_eq(reply, "(nil)");
