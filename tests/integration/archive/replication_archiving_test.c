@@ -4,6 +4,7 @@
 
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/log/catalog.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
@@ -17,6 +18,7 @@ static struct hash128 cluster;
 static dw_status status;
 
 static void setup(void) {
+  test_clock_start();
   engine_fixture_start();
   snprintf(url, sizeof url, "file://%s/archive", root);
   options.archive = url;
@@ -30,6 +32,7 @@ static void close_node(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   close_node();
   catalog_free(&catalog);
   bucket_close(bucket);
@@ -75,13 +78,10 @@ START_TEST(closing_archives_what_is_left) {
     OK(dw_open(dir, &options, &e));
     const dw_lsn lsn = put("k", "v");
     ck_assert(look()->archived_lsn < lsn && status.archive_state == DW_ARCHIVE_STANDBY);
+    test_clock_slow_down(20); /* closing waits only two seconds for the archiver */
     close_node();
-    /* It has two seconds for that, which a busy machine may not give it. */
-    for (int again = 0; !archived_up_to(lsn); again++) {
-      ck_assert_int_lt(again, 10);
-      OK(dw_open(dir, &options, &e));
-      close_node();
-    }
+    test_clock_resume();
+    ck_assert(archived_up_to(lsn));
   }
   ck_assert(catalog.run_count == 2 && catalog.gap_count == 0 && catalog.runs[0].from.lsn == 0);
 }

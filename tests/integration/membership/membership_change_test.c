@@ -139,10 +139,10 @@ START_TEST(the_primary_is_removed_from_its_successor) {
         status(n2)->member_count == 3 && member_at(n2, n1->listen).node_id && member_at(n2, n3->listen).node_id);
   FAILS(dw_member_remove(n1->e, "n1", &patient), DW_INVALID, "cannot remove itself");
   FAILS(dw_member_remove(n2->e, "n3", &patient), DW_READ_ONLY, "primary");
-  const int rc = dw_member_remove(n2->e, "n1", &patient);
+  test_clock_slow_down(SLOWDOWN); /* the new primary waits only one second for n3 */
+  OK(dw_member_remove(n2->e, "n1", &patient));
+  test_clock_resume();
   ck_assert_int_eq(status(n2)->role, DW_PRIMARY);
-  ck_assert_msg(rc == DW_OK || rc == DW_NOT_ENOUGH_FOLLOWERS, "%s", dw_last_error());
-  if (rc) CHANGE(dw_member_remove(n2->e, "n1", &patient)); /* on a slow machine, n3 connects too late */
   ck_assert_uint_eq(members(n2)->count, 2);
   AWAIT("n1 learns of its removal", members(n1)->removed);
   node_put(n2, "a", "1");

@@ -11,6 +11,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/core/live_options.h"
+#include "tests/support/cluster_clock.h"
 #include "tests/support/faults/proxy.h"
 #include "tests/support/member_changes.h"
 #include "tests/support/ports.h"
@@ -24,12 +25,14 @@
     ck_assert_msg(got_ == (code) && strstr(dw_last_error(), text), "%s: %s", dw_rc_name(got_), dw_last_error());       \
   } while (0)
 
-/* A call with these options may time out before its record is logged, so it is repeated. */
+/* The call must have the options `hasty`. */
 #define LEAVE_PENDING(primary, call)                                                                                   \
-  do FAILS(call, DW_TIMEOUT, "");                                                                                      \
-  while (!members(primary)->pending)
+  do {                                                                                                                 \
+    TIME_OUT_ONCE_LOGGED(primary, call);                                                                               \
+    ck_assert(members(primary)->pending);                                                                              \
+  } while (0)
 
-static const dw_member_options hasty = {.timeout_ms = 50}, forced = {.force = 1, .timeout_ms = AWAIT_MS};
+static const dw_member_options hasty = {.timeout_ms = BRIEF_TIMEOUT_MS}, forced = {.force = 1, .timeout_ms = AWAIT_MS};
 static const dw_promote_options promotion = {.timeout_ms = AWAIT_MS};
 
 static struct cluster c;
@@ -38,6 +41,7 @@ static struct cluster_node *const n1 = &c.node[0], *const n2 = &c.node[1], *cons
 static struct proxy *proxies[NODES];
 
 static inline void setup(void) {
+  test_clock_start();
   static const char *const names[NODES] = {"n1", "n2", "n3", "n4"};
   cluster_init(&c);
   cluster_of_three(&c);
@@ -51,6 +55,7 @@ static inline void setup(void) {
 }
 
 static inline void teardown(void) {
+  test_clock_end();
   cluster_free(&c);
   for (int i = 0; i < NODES; i++) {
     proxy_stop(proxies[i]);
@@ -149,8 +154,9 @@ static inline void close_follower(struct cluster_node *primary, struct cluster_n
 /* Logs a write that does not get its acknowledgements, and returns its LSN. */
 static inline dw_lsn leave_in_doubt(struct cluster_node *n, dw_write_options options, const char *key) {
   dw_lsn lsn = 0;
-  options.timeout_ms = 50;
-  while (!lsn) FAILS(dw_put(n->e, &options, key, strlen(key), "1", 1, &lsn), DW_TIMEOUT, "");
+  options.timeout_ms = BRIEF_TIMEOUT_MS;
+  TIME_OUT_ONCE_LOGGED(n, dw_put(n->e, &options, key, strlen(key), "1", 1, &lsn));
+  ck_assert_uint_ne(lsn, 0);
   return lsn;
 }
 

@@ -17,6 +17,7 @@
 #include "tests/support/certs.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/cluster_clock.h"
 #include "tests/support/faults/proxy.h"
 #include "tests/support/member_changes.h"
 #include "tests/support/models/raw_peer.h"
@@ -29,6 +30,7 @@ static struct cluster_node *p, *f, *x; /* the primary, a follower that stays, an
 static struct proxy *proxy;
 
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
   cluster_of_three(&c);
   p = &c.node[0];
@@ -37,6 +39,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   proxy_stop(proxy);
   proxy = NULL;
   cluster_free(&c);
@@ -164,17 +167,14 @@ START_TEST(a_node_gets_everything_before_its_removal_and_nothing_after) {
   node_close(x);
   const dw_lsn before = node_fill(p, 0, 20, 100);
   proxy_mode(proxy, PROXY_STALL_DOWN);
-  /* On a busy machine, a call may time out before it is logged. */
-  const dw_member_options brief = {.timeout_ms = 20};
-  AWAIT("a pending record", dw_member_remove(p->e, x->listen, &brief) != DW_OK && status(p)->written_lsn > before);
+  TIME_OUT_ONCE_LOGGED(p, dw_member_remove(p->e, x->listen, &(dw_member_options){.timeout_ms = BRIEF_TIMEOUT_MS}));
   AWAIT("the record is in the upstream log", status(upstream)->written_lsn > before);
   node_follow(x, upstream);
   node_open(x);
   assert_stops_at(upstream, before);
 
   const dw_lsn record = status(p)->written_lsn;
-  const dw_write_options hasty = {.timeout_ms = 20};
-  AWAIT("a pending write", dw_put(p->e, &hasty, "after", 5, "1", 1, NULL) != DW_OK && status(p)->written_lsn > record);
+  TIME_OUT_ONCE_LOGGED(p, dw_put(p->e, &(dw_write_options){.timeout_ms = BRIEF_TIMEOUT_MS}, "after", 5, "1", 1, NULL));
   AWAIT("a write follows the record", status(upstream)->written_lsn > record);
   node_reopen(x);
   assert_stops_at(upstream, before);
@@ -252,7 +252,7 @@ START_TEST(a_former_primary_learns_it_from_its_peers_and_never_opens_as_primary_
   await_same(p, x);
   AWAIT("a known staleness", status(f)->staleness_ms != UINT64_MAX);
   node_close(p);
-  ck_assert_int_eq(dw_promote(f->e, NULL), DW_OK);
+  ck_assert_int_eq(dw_promote(f->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}), DW_OK);
   await_streaming(f, 1);
   remove_node(f, x, p);
 
@@ -331,7 +331,7 @@ START_TEST(no_member_follows_a_removed_node_that_promoted_itself) {
   x->opt.mode = DW_ASYNC;
   follow_unused_port(x);
   node_open(x);
-  ck_assert_int_eq(dw_promote(x->e, &(dw_promote_options){.force = 1}), DW_OK);
+  ck_assert_int_eq(dw_promote(x->e, &(dw_promote_options){.force = 1, .timeout_ms = AWAIT_MS}), DW_OK);
   node_put(x, "only", "here");
   ck_assert_int_eq(dw_rejoin(f->e, x->listen), DW_OK);
   await_log(f, UPSTREAM_REMOVED);

@@ -1,6 +1,7 @@
 /* Tests to whom dw_options.catch_up_bytes_per_s applies. The limit is one byte per second, so a limited follower gets
  * its first message and then nothing, and no test depends on speed. */
 #include "engine/core/live_options.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
@@ -16,6 +17,7 @@ static struct cluster_node *p, *live, *late;
 static dw_status status;
 
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
   cluster_of_three(&c);
   p = &c.node[0], live = &c.node[1], late = &c.node[2];
@@ -24,6 +26,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   cluster_free(&c);
 }
 
@@ -50,6 +53,10 @@ static void join_late(enum backlog backlog) {
   for (unsigned i = 0; i < RECORDS; i += RECORDS / 10) node_fill(p, i, RECORDS / 10, VALUE_BYTES);
   if (backlog == CHECKPOINT)
     AWAIT("a trimmed log", (node_fill(p, 0, 20, VALUE_BYTES), primary_status()->oldest_lsn > 1));
+  /* A voter is exempt if writes lacked a follower at the primary's latest tick, so a tick must follow the writes. */
+  await_same(p, live);
+  await_streaming(p, 1);
+  test_clock_skip_ms(p->opt.heartbeat_ms);
   node_open(late);
 }
 
@@ -62,19 +69,9 @@ static void await_limited(enum backlog backlog) {
   AWAIT("the limit", is_limited(backlog));
 }
 
-/* A voter is rightly exempt while `live` is slow or seems absent, and this backlog takes only a moment. On a busy
- * machine, `late` may therefore have to start over. */
 static void join_limited_voter(enum backlog backlog) {
   join_late(backlog);
-  for (int attempt = 0; attempt < 5; attempt++) {
-    AWAIT("the limit, or the end of the backlog", is_limited(backlog) || state_of_late() == DW_PEER_STREAMING);
-    if (state_of_late() != DW_PEER_STREAMING) return;
-    node_close(late);
-    AWAIT("the disconnection", state_of_late() == DW_PEER_DISCONNECTED);
-    node_wipe(late);
-    node_open(late);
-  }
-  ck_abort_msg("the voter is never limited");
+  await_limited(backlog);
 }
 
 static void assert_catches_up(void) {

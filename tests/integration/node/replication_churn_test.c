@@ -226,7 +226,7 @@ static int settle(void) {
     int node = i % NODES;
     node_status(&c.node[node], &s);
     if (s.role == DW_PRIMARY && s.fenced) dw_follow(c.node[node].e, NULL);
-    bool chosen = dw_promote(c.node[node].e, &(dw_promote_options){.timeout_ms = 2000}) == DW_OK;
+    bool chosen = dw_promote(c.node[node].e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK;
     if (!chosen) snprintf(why[node], sizeof why[node], "%s", dw_last_error());
     if (!chosen && i >= NODES) chosen = present_primary() == node;
     if (chosen) {

@@ -6,17 +6,20 @@
 #include <string.h>
 
 #include "tests/support/cluster.h"
+#include "tests/support/cluster_clock.h"
 
 static struct cluster c;
 static struct cluster_node *p, *f1, *f2;
 
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
   p = &c.node[0];
   f1 = &c.node[1];
   f2 = &c.node[2];
 }
 static void teardown(void) {
+  test_clock_end();
   cluster_free(&c);
 }
 
@@ -239,30 +242,22 @@ static bool durable_there(struct cluster_node *at, const dw_status *s, uint64_t 
   return s->follower_count && s->followers[0].durable_lsn >= lsn;
 }
 
-static int by_time(const void *a, const void *b) {
-  uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-  return (x > y) - (x < y);
-}
-
 /* Whoever waits for what the status shows (Redis' WAIT does) would else wait for the loop's next tick: 100 ms. */
 START_TEST(the_status_shows_an_ack_soon_also_when_nothing_follows_it) {
-  uint64_t took[21], median = UINT64_MAX;
   p->opt.heartbeat_ms = f1->opt.heartbeat_ms = 5000; /* no probe wakes the loop meanwhile */
   p->opt.peer_timeout_ms = f1->opt.peer_timeout_ms = 60000;
   node_open(p);
   node_open(f1);
   await_streaming(p, 1);
-  for (int round = 0; round < 5 && median > 50; round++) { /* a busy machine may be slow once */
-    for (int i = 0; i < 21; i++) {
-      dw_lsn lsn = node_put(p, "k", "v");
-      uint64_t start = now_ms();
-      await_status(p, "its mark", durable_there, lsn);
-      took[i] = now_ms() - start;
-    }
-    qsort(took, 21, sizeof *took, by_time);
-    median = took[10];
+  test_clock_slow_down(100);
+  /* If only ticks updated the status, the second or the third write would wait for a whole tick. */
+  for (int i = 0; i < 3; i++) {
+    const uint64_t start = controlled_ms();
+    const dw_lsn lsn = node_put(p, "k", "v");
+    test_clock_skip_ms(4); /* most of the 5 ms between two updates of the status */
+    await_status(p, "its mark", durable_there, lsn);
+    ck_assert_uint_lt(controlled_ms() - start, 80);
   }
-  ck_assert_msg(median <= 50, "it takes %llu ms", (unsigned long long)median);
 }
 END_TEST
 

@@ -70,7 +70,7 @@ START_TEST(a_reader_is_told_which_commits_a_failover_has_dropped) {
   node_open(second);
   open_feed(second, &lost);
   ck_assert_int_eq(dw_feed_next(feed, 1, &c), DW_TIMEOUT); /* the follower may only be behind */
-  OK(dw_promote(second->e, &(dw_promote_options){.force = 1}));
+  OK(dw_promote(second->e, &(dw_promote_options){.force = 1, .timeout_ms = AWAIT_MS}));
   expect_dropped(11, 15, &resume);
   ck_assert_int_eq(dw_consumer_create(second->e, NULL, "c", &(dw_consumer_options){.from = &lost}), DW_DIVERGED);
   open_feed(second, &resume);

@@ -7,20 +7,25 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/cluster_clock.h"
 #include "tests/support/ports.h"
 
 static struct cluster c;
 static struct cluster_node *const p = &c.node[0], *const f1 = &c.node[1], *const f2 = &c.node[2];
 
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
 }
 static void teardown(void) {
+  test_clock_end();
   cluster_free(&c);
 }
 
 static void refused(struct cluster_node *n, const char *primary, const char *why) {
+  test_clock_slow_down(SLOWDOWN); /* the check for a cycle gives up after a second */
   ck_assert_int_eq(dw_follow(n->e, primary), DW_INVALID);
+  test_clock_resume();
   ck_assert_msg(strstr(dw_last_error(), why) != NULL, "%s", dw_last_error());
 }
 
@@ -89,7 +94,7 @@ START_TEST(whom_a_node_was_told_to_follow_holds_over_restarts_until_the_settings
   node_open(f2);
   expect_primary(f2, f2->primary);
   /* A primary that was set to be one, and told to follow. */
-  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1}), DW_OK);
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1, .timeout_ms = AWAIT_MS}), DW_OK);
   ck_assert_int_eq(dw_follow(p->e, f1->listen), DW_OK);
   node_reopen(p);
   expect_primary(p, f1->listen);
@@ -98,7 +103,7 @@ START_TEST(whom_a_node_was_told_to_follow_holds_over_restarts_until_the_settings
   node_status(f1, &s);
   ck_assert_int_eq(s.role, DW_PRIMARY);
   await_same(f1, p);
-  ck_assert_int_eq(dw_promote(p->e, &(dw_promote_options){.force = 1}), DW_OK);
+  ck_assert_int_eq(dw_promote(p->e, &(dw_promote_options){.force = 1, .timeout_ms = AWAIT_MS}), DW_OK);
   node_reopen(p);
   node_status(p, &s);
   ck_assert_int_eq(s.role, DW_PRIMARY);

@@ -15,6 +15,7 @@
 #include "engine/core/engine.h"
 #include "engine/core/store_ref.h"
 #include "engine/maintenance/forecast.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
@@ -31,6 +32,7 @@ static bool mounted;
 static uint64_t whole_reserve; /* its size when the disk was first filled */
 
 static void setup(void) {
+  test_clock_start();
   mounted = own_mounts(); /* before there are threads */
   whole_reserve = 0;
   cluster_init(&cluster);
@@ -46,6 +48,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   if (follower->e) node_close(follower);
   if (primary->e) node_close(primary);
   if (mounted) umount2(disk, MNT_DETACH);
@@ -123,6 +126,7 @@ static int flush_all(void) {
 }
 
 #define KEYS 160u
+#define LIFE_MS 30000u
 
 /* Writes 8 MB, and waits until the node has a reserve for them. life_ms 0: the keys do not expire. */
 static void put_keys(struct cluster_node *on_disk, uint64_t life_ms) {
@@ -156,7 +160,7 @@ enum { BY_DELETE, BY_FLUSH, BY_EXPIRY, AFTER_RESTART, WAYS };
 START_TEST(writes_resume_after_keys_are_removed_with_no_free_bytes) {
   if (!mounted) return;
   open_on_disk(primary);
-  put_keys(primary, _i == BY_EXPIRY ? 3000 : 0);
+  put_keys(primary, _i == BY_EXPIRY ? LIFE_MS : 0);
   if (_i != BY_EXPIRY)
     fill_until_refused();
   else
@@ -168,7 +172,10 @@ START_TEST(writes_resume_after_keys_are_removed_with_no_free_bytes) {
     node_open(primary);
   }
   /* If a flush of the store has run out of space, even deletes are refused until the store is reopened. */
-  if (_i != BY_EXPIRY) AWAIT("the delete", (_i == BY_FLUSH ? flush_all() : delete_keys(1, KEYS)) == DW_OK);
+  if (_i == BY_EXPIRY)
+    test_clock_skip_ms(LIFE_MS);
+  else
+    AWAIT("the delete", (_i == BY_FLUSH ? flush_all() : delete_keys(1, KEYS)) == DW_OK);
   AWAIT("the keys to be gone", !has(primary, KEYS - 1));
   await_writable();
   node_reopen(primary);
@@ -208,10 +215,12 @@ START_TEST(a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes) {
   if (!mounted) return;
   open_on_disk(primary);
   unsigned keys = 0;
-  for (double accepted = mono_s(); mono_s() < accepted + 2; poll(NULL, 0, 2)) {
+  /* A compaction may make room again, so only a long run of refusals means that the disk is full. */
+  for (unsigned refusals = 0; refusals < 800; poll(NULL, 0, 2)) {
     const int rc = put(keys);
     ck_assert_msg(rc == DW_OK || rc == DW_NO_SPACE, "%s: %s", dw_rc_name(rc), dw_last_error());
-    if (rc == DW_OK) keys++, accepted = mono_s();
+    keys += rc == DW_OK;
+    refusals = rc == DW_OK ? 0 : refusals + 1;
   }
   AWAIT("the delete", delete_keys(keys / 8, keys) == DW_OK);
   AWAIT("the space to come back", free_bytes() > 18 * MIB);

@@ -7,6 +7,7 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/cluster_clock.h"
 #include "tests/support/ports.h"
 #include "tests/support/faults/proxy.h"
 
@@ -15,9 +16,11 @@ static struct cluster_node *const p = &c.node[0], *const f1 = &c.node[1];
 static struct proxy *proxy;
 
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
 }
 static void teardown(void) {
+  test_clock_end();
   cluster_free(&c);
   proxy_stop(proxy);
   proxy = NULL;
@@ -45,14 +48,15 @@ static void expect_problem(struct cluster_node *n, uint32_t problem, const char 
 
 START_TEST(a_sync_primary_says_that_it_lacks_followers_and_when_writes_go_on) {
   p->opt.mode = DW_SYNC;
-  const uint64_t begin = now_ms();
+  test_clock_slow_down(SLOWDOWN); /* a start that takes three seconds is reported */
   node_open(p);
   node_follow(f1, p);
   node_open(f1);
   await_streaming(p, 1);
   node_put(p, "a", "1");
   await_status(p, "all is well", has_problems, 0);
-  ck_assert(!node_logged(p, "writes are refused") || now_ms() - begin > 2500); /* a slow start is reported */
+  ck_assert(!node_logged(p, "writes are refused"));
+  test_clock_resume();
   node_forget_log(p);
   node_close(f1);
   expect_problem(p, DW_PROBLEM_FEW_FOLLOWERS, "sync mode requires 1 followers; connected: 0");
@@ -295,16 +299,13 @@ START_TEST(a_quick_restart_of_a_follower_raises_no_alarm_in_the_log) {
   node_open(f1);
   node_open(&c.node[2]);
   await_failover(p, "ready");
-  node_forget_log(p); /* where opening three nodes takes long, they were missed */
-  const uint64_t begin = now_ms();
+  node_forget_log(p);             /* where opening three nodes takes long, they were missed */
+  test_clock_slow_down(SLOWDOWN); /* a restart is quick if it takes less than three seconds */
   node_close(f1);
   await_failover(p, " is unavailable");
   node_open(f1);
   await_failover(p, "ready");
-  if (now_ms() - begin > 2500)
-    puts("skipped: the machine was too busy for a quick restart");
-  else
-    ck_assert(!node_logged(p, "failover:"));
+  ck_assert(!node_logged(p, "failover:"));
 }
 END_TEST
 

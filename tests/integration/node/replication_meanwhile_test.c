@@ -8,9 +8,11 @@
 #include "engine/core/engine.h"
 #include "replication/protocol/checkpoint_manifest.h"
 #include "replication/node/node.h"
+#include "tests/integration/node/paused_primary.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/cluster_clock.h"
 #include "tests/support/faults/fault_env.h"
 #include "tests/support/faults/proxy.h"
 #include "tests/support/models/raw_peer.h"
@@ -22,6 +24,7 @@ static struct fault_env *disk;
 static struct proxy *proxy;
 
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
   p = &c.node[0];
   f1 = &c.node[1];
@@ -31,6 +34,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   fault_env_hold(disk, NULL);
   proxy_stop(proxy);
   proxy = NULL;
@@ -178,7 +182,9 @@ START_TEST(a_checkpoint_of_the_history_that_was_given_up_is_not_resumed) {
   node_follow_port(f1, proxy_port(proxy));
   f1->opt.peer_timeout_ms = 60000;
   node_open(f1);
-  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.force = 1}) == DW_OK, "%s", dw_last_error());
+  /* The candidate tries a handover for three quarters of its timeout. */
+  const dw_promote_options force = {.force = 1, .timeout_ms = 40000};
+  ck_assert_msg(promote_and_skip(f1, &force, p, 30000) == DW_OK, "%s", dw_last_error());
   await_bootstraps(p, 1);
   await_status(p, "a follower of node 1", follows_f1, 0);
   again = take_checkpoint(p, 77, &old);
@@ -291,7 +297,7 @@ static void cut_link(void *arg) {
 
 /* It is fenced, and has nothing that the new primary lacks: nobody needs to be asked. */
 START_TEST(a_primary_that_handed_over_follows_also_if_nobody_tells_it_that_the_epoch_has_begun) {
-  p->opt.peer_timeout_ms = 3000; /* it then looks for its successor */
+  p->opt.peer_timeout_ms = 30000;
   node_open(p);
   node_open(f2);
   proxy = proxy_start(p->port);
@@ -307,7 +313,38 @@ START_TEST(a_primary_that_handed_over_follows_also_if_nobody_tells_it_that_the_e
   ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS}) == DW_OK, "%s",
                 dw_last_error());
   ck_assert_int_eq(proxy_mode_now(proxy), PROXY_CUT);
+  test_clock_skip_ms(p->opt.peer_timeout_ms); /* it then looks for its successor */
   await_rejoined();
+}
+END_TEST
+
+static void stall_link(void *arg) {
+  (void)arg;
+  proxy_mode(proxy, PROXY_STALL);
+}
+
+/* A node that loses its lease just after its promotion cannot wait the two seconds that a silent peer gets. */
+START_TEST(a_new_primary_stands_down_at_once_though_a_peer_hears_nothing) {
+  dw_status s;
+  node_open(p);
+  node_open(f2);
+  proxy = proxy_start(f2->port);
+  proxy_mode(proxy, PROXY_CUT); /* the election would wait for a silent peer */
+  snprintf(f1->peers, sizeof f1->peers, "%s,127.0.0.1:%u", p->listen, proxy_port(proxy));
+  node_follow(f1, p);
+  f1->opt.primary = f1->primary;
+  open_on_disk(f1);
+  await_streaming(p, 2);
+  await_applied(f1, node_put(p, "a", "1"));
+  fault_env_only(disk, "/NODE");
+  fault_env_meanwhile(disk, FAULT_RENAME, 2, stall_link, NULL); /* when the epoch begins */
+  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK, "%s", dw_last_error());
+  test_clock_slow_down(SLOWDOWN);
+  ck_assert_int_eq(proxy_mode_now(proxy), PROXY_STALL);
+  const uint64_t start = controlled_ms();
+  ck_assert_int_eq(dw_follow(f1->e, NULL), DW_OK);
+  ck_assert_uint_lt(controlled_ms() - start, 1000);
+  AWAIT("a follower", (node_status(f1, &s), s.role == DW_FOLLOWER));
 }
 END_TEST
 
@@ -367,6 +404,7 @@ int main(void) {
   tcase_add_test(t, nothing_is_hashed_for_a_follower_that_has_left);
   tcase_add_test(t, many_checkpoints_at_once_keep_nobody_else_from_being_served);
   tcase_add_test(t, a_primary_that_handed_over_follows_also_if_nobody_tells_it_that_the_epoch_has_begun);
+  tcase_add_test(t, a_new_primary_stands_down_at_once_though_a_peer_hears_nothing);
   suite_add_tcase(s, t);
   return check_main(s);
 }

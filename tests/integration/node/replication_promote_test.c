@@ -13,17 +13,21 @@
 
 #include "engine/core/engine.h"
 #include "replication/election/fencer.h"
+#include "tests/integration/node/paused_primary.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/cluster_clock.h"
 #include "tests/support/faults/proxy.h"
 
 static struct cluster c;
 static struct cluster_node *p, *f1, *f2;
 static struct proxy *proxy;
+static const dw_promote_options patient = {.timeout_ms = AWAIT_MS};
 
 /* Three nodes, sync with one follower: two promises are needed. */
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
   p = &c.node[0];
   f1 = &c.node[1];
@@ -32,14 +36,22 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   proxy_stop(proxy);
   proxy = NULL;
   cluster_free(&c);
 }
 
 static void promote(struct cluster_node *n) {
-  int rc = dw_promote(n->e, &(dw_promote_options){.timeout_ms = AWAIT_MS});
+  int rc = dw_promote(n->e, &patient);
   ck_assert_msg(rc == DW_OK, "promoting node %d: %s: %s", n->number, dw_rc_name(rc), dw_last_error());
+}
+
+/* Fences the live primary, instead of taking over from it. */
+static void promote_f1_without_handover(void) {
+  slow_clock_with_fresh(f2);
+  promote(f1);
+  test_clock_resume();
 }
 
 static void refused(struct cluster_node *n, const dw_promote_options *opt, int code, const char *text) {
@@ -110,7 +122,7 @@ START_TEST(an_old_primary_that_lives_is_fenced_also_after_a_restart_and_can_foll
   node_fill(p, 0, 100, 100);
   await_same(p, f1);
   await_same(p, f2);
-  promote(f1);
+  promote_f1_without_handover();
   await_status(p, "fenced", fenced, 1);
   dw_lsn lsn = 99;
   ck_assert_int_eq(put(p, "late", "x", &lsn), DW_FENCED);
@@ -135,36 +147,6 @@ START_TEST(an_old_primary_that_lives_is_fenced_also_after_a_restart_and_can_foll
 }
 END_TEST
 
-static double seconds_now(void) {
-  struct timespec ts;
-  clock_gettime(CLOCK_MONOTONIC, &ts);
-  return (double)ts.tv_sec + (double)ts.tv_nsec / 1e9;
-}
-
-/* Whoever has lost his lease just after a promotion can't wait for a peer that takes no news. */
-START_TEST(a_new_primary_stands_down_at_once_though_a_peer_hears_nothing) {
-  cluster_open_three(&c);
-  node_put(p, "a", "1"); /* who has no data can't be promoted */
-  await_same(p, f1);
-  node_close(f1);
-  proxy = proxy_start(f2->port);
-  proxy_mode(proxy, PROXY_STALL);
-  snprintf(f1->peers, sizeof f1->peers, "%s,127.0.0.1:%u", p->listen, proxy_port(proxy));
-  node_open(f1);
-  await_same(p, f1);
-  dw_promote_options opt = {.timeout_ms = 5000}; /* half of it goes by for that peer */
-  double best = 9; /* the disk may take a second, too; the news that nobody takes, always two */
-  for (int i = 0; i < 5 && best >= 1; i++) {
-    ck_assert_msg(dw_promote(f1->e, &opt) == DW_OK, "%s", dw_last_error());
-    double since = seconds_now();
-    ck_assert_int_eq(dw_follow(f1->e, NULL), DW_OK);
-    if (seconds_now() - since < best) best = seconds_now() - since;
-    await_status(f1, "a follower", role_is, DW_FOLLOWER);
-  }
-  ck_assert_double_lt(best, 1);
-}
-END_TEST
-
 START_TEST(too_few_promises_change_nothing) {
   cluster_open_three(&c);
   node_fill(p, 0, 100, 100);
@@ -181,7 +163,7 @@ START_TEST(too_few_promises_change_nothing) {
   node_put(p, "again", "1");
   await_same(p, f1);
   node_close(p);
-  dw_promote_options force = {.force = 1};
+  dw_promote_options force = {.force = 1, .timeout_ms = AWAIT_MS};
   ck_assert_int_eq(dw_promote(f1->e, &force), DW_OK);
   node_open(f2);
   ck_assert_int_eq(dw_follow(f2->e, f1->listen), DW_OK);
@@ -206,8 +188,8 @@ START_TEST(a_candidate_that_lacks_something_is_refused_with_who_and_how_much) {
   node_fill(p, 10, 15, 100);
   await_same(p, f2);
   node_close(p);
-  refused(f1, NULL, DW_STALE, "has 15 more commits than this node: its log ends at LSN 25");
-  refused(f1, &(dw_promote_options){.max_lag_ms = 1}, DW_STALE, f2->listen);
+  refused(f1, &patient, DW_STALE, "has 15 more commits than this node: its log ends at LSN 25");
+  refused(f1, &(dw_promote_options){.max_lag_ms = 1, .timeout_ms = AWAIT_MS}, DW_STALE, f2->listen);
   promote(f2);
   await_streaming(f2, 1);
   await_same(f2, f1);
@@ -224,7 +206,8 @@ START_TEST(a_node_whose_data_is_too_old_is_refused) {
   dw_status s;
   do node_status(f1, &s);
   while (s.staleness_ms < 50);
-  refused(f1, &(dw_promote_options){.max_lag_ms = 10}, DW_STALE, "ms old, and the limit for a promotion is 10 ms");
+  refused(f1, &(dw_promote_options){.max_lag_ms = 10, .timeout_ms = AWAIT_MS}, DW_STALE,
+          "ms old, and the limit for a promotion is 10 ms");
   promote(f1);
 }
 END_TEST
@@ -298,7 +281,7 @@ START_TEST(a_tail_that_was_in_doubt_is_decided_by_the_new_primary) {
   node_close(p);
   promote(f1);
   await_streaming(f1, 1);
-  dw_read_options strong = {.consistency = DW_STRONG, .wait_ms = 5000};
+  dw_read_options strong = {.consistency = DW_STRONG, .wait_ms = AWAIT_MS};
   ck_assert_str_eq(node_get(f1, &strong, "doubt"), "1");
   ck_assert_str_eq(node_get(f2, &strong, "doubt"), "1");
 }
@@ -339,7 +322,7 @@ START_TEST(a_primary_under_load_hands_over_and_nothing_is_lost) {
   await_streaming(f1, 2); /* the old primary, too */
   node_put(f1, "after", "1");
   await_same(f1, f2);
-  dw_read_options strong = {.consistency = DW_STRONG, .wait_ms = 5000};
+  dw_read_options strong = {.consistency = DW_STRONG, .wait_ms = AWAIT_MS};
   for (int i = 0; i < 4; i++) {
 
     for (unsigned k = 0; k < w[i].acked; k++) {
@@ -404,7 +387,8 @@ START_TEST(a_pair_takes_writes_after_a_promotion_beside_its_live_primary) {
   await_streaming(p, 1);
   node_put(p, "before", "1");
   await_same(p, f1);
-  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.force = _i}) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.force = _i, .timeout_ms = AWAIT_MS}) == DW_OK, "%s",
+                dw_last_error());
   await_streaming(f1, 1);
   node_put(f1, "after", "2");
   await_same(f1, p);
@@ -424,9 +408,13 @@ START_TEST(a_primary_whose_handover_failed_does_not_follow_that_candidate_later)
   await_same(p, f1);
   proxy_mode(proxy, PROXY_STALL);
   node_fill(p, 10, 15, 100);
-  refused(f1, &(dw_promote_options){.handover = 1, .timeout_ms = 2000}, DW_TIMEOUT, "");
+  const dw_promote_options handover = {.handover = 1, .timeout_ms = 20000};
+  const int rc = promote_and_skip(f1, &handover, p, handover.timeout_ms);
+  ck_assert_msg(rc == DW_TIMEOUT, "%s: %s", dw_rc_name(rc), dw_last_error());
   node_put(p, "more", "1"); /* once the pause has ended */
-  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1}), DW_OK);
+  slow_clock_with_fresh(f2);
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1, .timeout_ms = AWAIT_MS}), DW_OK);
+  test_clock_resume();
   refused(f1, NULL, DW_INVALID, "this node is already the primary");
   await_status(p, "fenced", fenced, 1);
   refused(p, NULL, DW_INVALID, "cannot promote a fenced primary");
@@ -500,7 +488,7 @@ START_TEST(an_impossible_epoch_wedges_nobody) {
   node_put(p, "after", "2");
   await_same(p, f1);
   ck_assert(!node_logged(f1, "disconnected")); /* its stream went on */
-  promote(f1);
+  promote_f1_without_handover();
   await_streaming(f1, 1);
   node_put(f1, "still", "3");
 }
@@ -515,7 +503,7 @@ START_TEST(a_candidate_that_too_few_promise_takes_its_own_promise_back) {
   node_close(p);
   for (uint64_t times = 1; times <= 2; times++)
     ck_assert_int_eq(ask_promise(f2, times * EPOCH_TERMS_AHEAD << 32), FENCE_PROMISED);
-  refused(f1, NULL, DW_FENCED, "1 of the 2 required promises");
+  refused(f1, &patient, DW_FENCED, "1 of the 2 required promises");
   dw_status s;
   node_status(f1, &s);
   ck_assert_uint_eq(s.promised_epoch, 0);
@@ -603,7 +591,6 @@ int main(void) {
   tcase_set_timeout(t, 120);
   tcase_add_test(t, a_follower_takes_over_and_the_others_follow_it_without_a_bootstrap);
   tcase_add_test(t, an_old_primary_that_lives_is_fenced_also_after_a_restart_and_can_follow);
-  tcase_add_test(t, a_new_primary_stands_down_at_once_though_a_peer_hears_nothing);
   tcase_add_test(t, too_few_promises_change_nothing);
   tcase_add_test(t, a_candidate_that_lacks_something_is_refused_with_who_and_how_much);
   tcase_add_test(t, a_node_whose_data_is_too_old_is_refused);

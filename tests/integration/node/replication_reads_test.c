@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/cluster.h"
 #include "tests/support/faults/proxy.h"
@@ -15,12 +16,14 @@ static struct cluster_node *p, *f1, *f2;
 static struct proxy *proxy;
 
 static void setup(void) {
+  test_clock_start();
   cluster_init(&c);
   p = &c.node[0];
   f1 = &c.node[1];
   f2 = &c.node[2];
 }
 static void teardown(void) {
+  test_clock_end();
   proxy_stop(proxy);
   proxy = NULL;
   cluster_free(&c);
@@ -70,9 +73,9 @@ START_TEST(a_follower_of_an_idle_primary_stays_fresh) {
   node_open(p);
   node_open(f1);
   await_applied(f1, node_put(p, "k", "v"));
-  dw_read_options ro = {.consistency = DW_BOUNDED, .max_staleness_ms = 1500, .wait_ms = 5000};
+  dw_read_options ro = {.consistency = DW_BOUNDED, .max_staleness_ms = 1500, .wait_ms = AWAIT_MS};
   ck_assert_str_eq(node_get(f1, &ro, "k"), "v");
-  nanosleep(&(struct timespec){0, 700000000}, NULL); /* nothing is written for longer than it may be old */
+  test_clock_skip_ms(2 * ro.max_staleness_ms); /* nothing is written for longer than it may be old */
   await_status(f1, "data younger than its last write", is_fresh, 300);
   ck_assert_str_eq(node_get(f1, &ro, "k"), "v");
 }

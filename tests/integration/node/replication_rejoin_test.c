@@ -341,7 +341,8 @@ START_TEST(a_fenced_primary_that_lost_its_tail_takes_nothing_from_its_followers)
   dw_status s;
   node_status(f1, &s);
   ck_assert_uint_eq(s.written_lsn, 21);
-  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1}), DW_OK); /* p has a newer epoch */
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1, .timeout_ms = AWAIT_MS}),
+                   DW_OK); /* p has a newer epoch */
 }
 END_TEST
 
@@ -523,7 +524,7 @@ START_TEST(of_table_files_that_both_have_nothing_travels) {
   proxy_mode(proxy, PROXY_CUT);
   put_async(p, "lost", "1");
   node_close(p);
-  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1}), DW_OK);
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1, .timeout_ms = AWAIT_MS}), DW_OK);
   put_async(f1, "new", "1");
   p->opt.auto_rejoin = 1;
   node_open(p);
@@ -546,7 +547,7 @@ START_TEST(a_follower_that_was_down_finds_the_new_primary) {
   await_same(p, f1);
   await_same(p, f2);
   node_close(p);
-  dw_promote_options force = {.force = 1};
+  dw_promote_options force = {.force = 1, .timeout_ms = AWAIT_MS};
   node_close(f2);
   ck_assert_int_eq(dw_promote(f1->e, &force), DW_OK);
   node_open(f2); /* its settings name the old primary, which is gone */

@@ -9,6 +9,7 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/cluster_clock.h"
 
 #define EVENTS 100
 
@@ -33,6 +34,7 @@ static void record(void *arg, const dw_role_event *event) {
 }
 
 static void setup(void) {
+  test_clock_start();
   memset(recorders, 0, sizeof recorders);
   cluster_init(&c);
   cluster_of_three(&c);
@@ -43,6 +45,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   for (int i = 0; i < 3; i++) recorders[i].hangs = false;
   cluster_free(&c);
 }
@@ -57,6 +60,14 @@ static const dw_role_event *expect(struct cluster_node *n, dw_role_event_kind ki
   const dw_role_event *event = &r->event[r->checked++];
   ck_assert_msg(event->kind == kind && event->role == role, "expected kind %d, role %d: %s", kind, role, event->text);
   return event;
+}
+
+/* Closing waits only two seconds for the callback, and then drops the remaining events. */
+static void close_primary(struct cluster_node *n) {
+  test_clock_slow_down(SLOWDOWN);
+  node_close(n);
+  test_clock_resume();
+  expect(n, DW_ROLE_DEMOTED, DW_FOLLOWER);
 }
 
 static dw_failover last_failover(struct cluster_node *n) {
@@ -109,8 +120,7 @@ START_TEST(a_switchover_is_verified_and_changes_no_data) {
   memset(&s, 0xff, sizeof s); /* a program that was compiled before the field existed */
   ck_assert_int_eq(dw_status_get_sized(f1->e, &s, offsetof(dw_status, last_failover)), DW_OK);
   ck_assert_uint_eq(s.last_failover.epoch, UINT64_MAX);
-  node_close(f1);
-  expect(f1, DW_ROLE_DEMOTED, DW_FOLLOWER);
+  close_primary(f1);
 }
 END_TEST
 
@@ -183,8 +193,7 @@ START_TEST(a_returning_primary_reveals_the_loss_and_does_not_claim_the_role) {
   node_close(f2);
   for (int i = 0; i < 3; i++)
     ck_assert_int_eq(dw_put(p->e, &(dw_write_options){.mode = DW_ASYNC}, "a", 1, "1", 1, NULL), DW_OK);
-  node_close(p);
-  expect(p, DW_ROLE_DEMOTED, DW_FOLLOWER);
+  close_primary(p);
   node_open(f1);
   node_open(f2);
   expect(f1, DW_ROLE_STARTUP, DW_FOLLOWER);
@@ -212,7 +221,9 @@ START_TEST(a_primary_that_returns_to_its_role_reports_a_failover_only_if_it_was_
 
   await_same(p, f1);
   await_same(p, f2);
+  slow_clock_with_fresh(f2);
   promote(f1, (dw_promote_options){0});
+  test_clock_resume();
   expect(f1, DW_ROLE_VERIFIED, DW_PRIMARY);
   expect(p, DW_ROLE_DEMOTED, DW_FOLLOWER);
   node_close(f1);

@@ -56,7 +56,7 @@ START_TEST(a_node_that_was_cut_off_counts_with_the_acks_of_its_primary) {
   await_same(p, f1);
   node_close(f2);
   node_close(p);
-  ck_assert_msg(dw_promote(f1->e, NULL) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK, "%s", dw_last_error());
 }
 END_TEST
 

@@ -91,7 +91,8 @@ START_TEST(who_is_refused_again_and_again_is_warned_of_once) {
     ck_assert(raw_hear(&stray, &f) && f.h.type == MSG_REFUSE);
     raw_hang_up(&stray);
   }
-  node_close(p); /* all is said */
+  engine_log_flush(p->e, AWAIT_MS);
+  node_close(p);
   ck_assert_int_eq(atomic_load(&warnings), 1);
 }
 END_TEST

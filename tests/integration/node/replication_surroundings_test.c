@@ -134,6 +134,7 @@ START_TEST(a_program_may_hold_a_lock_that_its_log_function_takes) {
   ck_assert_int_eq(dw_status_get(e, &s), DW_OK);
   ck_assert_uint_eq(atomic_load(&host.lines), before);
   pthread_mutex_unlock(&host.mu);
+  engine_log_flush(e, 60000);
   ck_assert_int_eq(dw_close(e), DW_OK);
   ck_assert_uint_gt(atomic_load(&host.lines), before);
 }
