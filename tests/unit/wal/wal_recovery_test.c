@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/support/await.h"
+#include "tests/support/fixtures/thread_state.h"
 #include "tests/support/fixtures/wal_fixture.h"
 #include "wal/repair.h"
 #include "wal/wal.h"
@@ -165,8 +167,8 @@ static int sync_once_bad(struct env_file *f) {
   return mine ? dw_fail(DW_IO, "fdatasync: injected") : env_posix()->ops->fdatasync(f);
 }
 
-static void *sync_thread(void *arg) {
-  (void)arg;
+static void *sync_thread(void *id) {
+  if (id) *(_Atomic pid_t *)id = gettid();
   return (void *)(intptr_t)wal_sync(fx.w, NULL);
 }
 
@@ -184,20 +186,16 @@ START_TEST(a_sync_beside_one_that_fails_does_not_claim_durability) {
   pthread_mutex_lock(&sync_mu);
   while (!first_in) pthread_cond_wait(&sync_cond, &sync_mu);
   pthread_mutex_unlock(&sync_mu);
-  pthread_create(&b, NULL, sync_thread, NULL);
-  struct timespec soon;
-  clock_gettime(CLOCK_REALTIME, &soon);
-  soon.tv_nsec += 200000000;
-  if (soon.tv_nsec >= 1000000000) soon.tv_nsec -= 1000000000, soon.tv_sec++;
-  void *rc_b = NULL;
-  bool b_done = pthread_timedjoin_np(b, &rc_b, &soon) == 0; /* must still wait for the one under way */
+  static _Atomic pid_t second;
+  pthread_create(&b, NULL, sync_thread, (void *)&second);
+  AWAIT("the second sync to wait for the first", thread_is_blocked_in(second, SYS_futex));
   pthread_mutex_lock(&sync_mu);
   let_go = true;
   pthread_cond_broadcast(&sync_cond);
   pthread_mutex_unlock(&sync_mu);
-  void *rc_a;
+  void *rc_a, *rc_b;
   pthread_join(a, &rc_a);
-  if (!b_done) pthread_join(b, &rc_b);
+  pthread_join(b, &rc_b);
   ck_assert_int_eq((intptr_t)rc_a, DW_IO);
   ck_assert_int_eq((intptr_t)rc_b, DW_CLOSED);
   struct wal_stat st;

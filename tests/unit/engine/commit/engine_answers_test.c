@@ -93,11 +93,27 @@ static uint64_t accepted(void) {
 
 /* ---- time-outs --------------------------------------------------------------------------------- */
 
+static uint64_t (*own_mono_ns)(struct env *);
+static _Thread_local bool is_writer;
+static atomic_uint late_readings; /* of the clock, by writers, after the test has moved it */
+
+static uint64_t counted_mono_ns(struct env *env) {
+  late_readings += is_writer && passed_ms;
+  return own_mono_ns(env);
+}
+
+static void *put_as_writer(void *arg) {
+  is_writer = true;
+  return put_sync(arg);
+}
+
 START_TEST(a_write_whose_deadline_passes_while_it_is_being_logged_still_times_out) {
   static struct env_ops ops;
   static struct env env = {&ops};
   ops = *config.env->ops;
   ops.pwritev = held_env()->ops->pwritev;
+  own_mono_ns = ops.mono_ns;
+  ops.mono_ns = counted_mono_ns;
   config.env = &env;
   config.threads = true;
   open_engine();
@@ -108,13 +124,14 @@ START_TEST(a_write_whose_deadline_passes_while_it_is_being_logged_still_times_ou
   await_held(); /* the log role is taken: the next ones queue up */
   dw_write_options wo = {.mode = DW_SYNC, .acks = 1, .timeout_ms = 20};
   pthread_t a, b;
-  pthread_create(&a, NULL, put_sync, &wo);
-  pthread_create(&b, NULL, put_sync, &wo);
+  pthread_create(&a, NULL, put_as_writer, &wo);
+  pthread_create(&b, NULL, put_as_writer, &wo);
   AWAIT("both writes to be queued", accepted() == 3);
   let_one_through(); /* the next, the group of both, is held */
   await_held();
-  passed_ms += 21;    /* both deadlines pass while their leader is writing */
-  poll(NULL, 0, 100); /* lets the other writer notice; the answers are the same if it does not */
+  passed_ms += 21; /* both deadlines pass while their leader is writing */
+  /* The other writer may read the clock twice in its wait before it checks its deadline. */
+  AWAIT("the other writer to notice", late_readings >= 3);
   hold_writes(false);
   void *ra = NULL, *rb = NULL;
   ck_assert(joined(a, &ra));

@@ -58,7 +58,7 @@ static void teardown(void) {
 
 /* A write that waits for a follower of level `ack`, which says it has everything as soon as the log has it. */
 static unsigned awaited_after(dw_mode mode, dw_ack ack) {
-  dw_write_options wo = {.mode = mode, .acks = mode == DW_ASYNC ? 0u : 1u, .ack = ack, .timeout_ms = 5000};
+  dw_write_options wo = {.mode = mode, .acks = mode == DW_ASYNC ? 0u : 1u, .ack = ack, .timeout_ms = 60000};
   struct ack_marks all = {.connected = 1};
   for (int level = 0; level < 3; level++) all.mark[level][0] = UINT64_MAX;
   engine_acks(e, &all);
@@ -98,7 +98,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 START_TEST(asynchronous_and_large_writes_are_left_to_the_loop) {
   awaited_after(DW_SYNC, DW_ACK_DURABLE);
   static char large[100000];
-  const dw_write_options wo = {.mode = DW_SYNC, .acks = 1, .timeout_ms = 5000};
+  const dw_write_options wo = {.mode = DW_SYNC, .acks = 1, .timeout_ms = 60000};
   grown = shipped = 0;
   ck_assert_int_eq(dw_put(e, &wo, "k", 1, large, sizeof large, NULL), DW_OK);
   ck_assert_uint_eq(shipped, 0);
@@ -108,7 +108,7 @@ START_TEST(asynchronous_and_large_writes_are_left_to_the_loop) {
   ck_assert_int_eq(dw_batch_put(b, "k", 1, "v", 1), DW_OK);
   ck_assert_int_eq(dw_write_async(e, &wo, b, answered, &done), DW_OK);
   dw_batch_destroy(b);
-  ck_assert_int_eq(dw_drain(e, 5000), DW_OK);
+  ck_assert_int_eq(dw_drain(e, 60000), DW_OK);
   ck_assert_int_eq(done, 1);
   ck_assert_uint_eq(shipped, 0);
   ck_assert_uint_eq(grown, 2);

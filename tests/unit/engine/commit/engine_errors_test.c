@@ -68,7 +68,7 @@ START_TEST(memory_that_is_short_while_applying_is_tried_again) {
   open_engine(); /* the pending blocks are read from their file now */
   fault_env_fail(faults, FAULT_PREAD, 1, DW_NO_MEMORY, false);
   acks(e, 2, 2);
-  dw_write_options wo = {.timeout_ms = 5000};
+  dw_write_options wo = {.timeout_ms = 60000};
   int rc = dw_wait(e, 2, &wo);
   ck_assert_msg(rc == DW_OK, "%s: %s", dw_rc_name(rc), dw_last_error());
 }

@@ -61,6 +61,23 @@ static void close_all(void) {
   for (int i = 0; i < ENGINES; i++) ck_assert_int_eq(engine_close(all[i]), DW_OK);
 }
 
+static bool rests(dw_engine *of) {
+  pthread_mutex_lock(&of->mu);
+  const struct background *b = &of->background;
+  const bool yes = !b->log.there && !b->apply.there && atomic_load(&b->rests) == (BACKGROUND_TICK | BACKGROUND_MAINT);
+  pthread_mutex_unlock(&of->mu);
+  return yes;
+}
+
+/* Returns true if fewer sleeps begin in half a second than there are engines. With one wake-up in 50 ms each, there
+ * would be ten times as many. */
+static bool stays_quiet(void) {
+  unsigned threads;
+  (void)sleeps(&threads);
+  poll(NULL, 0, 500);
+  return sleeps(&threads) < ENGINES;
+}
+
 /* Each engine has had five threads, and RocksDB has a handful for all. */
 START_TEST(engines_at_rest_have_no_threads_and_wake_up_nobody) {
   unsigned before, now;
@@ -68,13 +85,9 @@ START_TEST(engines_at_rest_have_no_threads_and_wake_up_nobody) {
   open_all();
   for (int i = 0; i < ENGINES; i++)
     ck_assert_int_eq(dw_put(all[i], &(dw_write_options){.durability = DW_DURABILITY_OS}, "k", 1, "v", 1, NULL), DW_OK);
+  for (int i = 0; i < ENGINES; i++) AWAIT("rest", rests(all[i]));
   AWAIT("few threads", (sleeps(&now), now <= before + 8));
-  /* Half a second in which fewer sleeps begin than there are engines: with one wake-up in 50 ms each there would be ten
-   * times as many. */
-  do {
-    (void)sleeps(&now);
-    poll(NULL, 0, 500);
-  } while (sleeps(&now) >= ENGINES);
+  AWAIT("a time between two disk checks", stays_quiet()); /* idle engines check their disks every five seconds */
   for (int i = 0; i < ENGINES; i++) {
     struct engine_positions pos;
     engine_positions(all[i], &pos);
@@ -89,14 +102,6 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   (void)arg, (void)lsn;
   ck_assert_int_eq(rc, DW_OK);
   atomic_fetch_add(&answers, 1);
-}
-
-static bool rests(dw_engine *of) {
-  pthread_mutex_lock(&of->mu);
-  const struct background *b = &of->background;
-  const bool yes = !b->log.there && !b->apply.there && atomic_load(&b->rests) == (BACKGROUND_TICK | BACKGROUND_MAINT);
-  pthread_mutex_unlock(&of->mu);
-  return yes;
 }
 
 START_TEST(an_engine_at_rest_takes_writes_of_all_kinds) {

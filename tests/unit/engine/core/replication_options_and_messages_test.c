@@ -73,6 +73,12 @@ START_TEST(a_staleness_bound_applies_at_the_weaker_levels) {
 }
 END_TEST
 
+/* dw_close waits only two seconds for the logger. */
+static void close_after_logging(dw_engine *db) {
+  engine_log_flush(db, 60000);
+  ck_assert_int_eq(dw_close(db), DW_OK);
+}
+
 static char kept[600]; /* the names in each warning of dw_options_change; complete once the engine is closed */
 
 static void keep_warning(void *arg, dw_log_level level, const char *line) {
@@ -112,7 +118,7 @@ START_TEST(an_option_that_cannot_change_is_reported) {
   dw_options_init(&o);
   o.primary = "127.0.0.1:7400";
   ck_assert_int_eq(dw_options_change(db, &o, sizeof o), DW_OK);
-  ck_assert_int_eq(dw_close(db), DW_OK);
+  close_after_logging(db);
   ck_assert_str_eq(kept, ": acks: region: name: archive: log_arg: acks, log, memory_bytes, region, primary, name");
 }
 END_TEST
@@ -136,7 +142,7 @@ START_TEST(may_follow_without_tls_causes_a_warning) {
   o.log_arg = &warnings;
   dw_engine *db;
   ck_assert_int_eq(dw_open(dir, &o, &db), DW_OK);
-  ck_assert_int_eq(dw_close(db), DW_OK);
+  close_after_logging(db);
   ck_assert_int_eq(warnings, 1);
 }
 END_TEST
@@ -155,11 +161,11 @@ START_TEST(an_option_without_effect_causes_one_warning) {
   ck_assert_int_eq(dw_open(dir, &o, &db), DW_OK);
   for (int i = 0; i < 2; i++)
     ck_assert_int_eq(dw_put(db, &(dw_write_options){.mode = DW_ASYNC, .acks = 2}, "k", 1, "v", 1, NULL), DW_OK);
-  ck_assert_int_eq(dw_close(db), DW_OK);
+  close_after_logging(db);
   ck_assert_int_eq(warnings, 1);
   o.listen = "127.0.0.1:0";
   ck_assert_int_eq(dw_open_read_only(dir, &o, &db), DW_OK);
-  ck_assert_int_eq(dw_close(db), DW_OK);
+  close_after_logging(db);
   ck_assert_int_eq(warnings, 2);
 }
 END_TEST

@@ -248,16 +248,37 @@ START_TEST(whoever_needs_it_at_once_there_is_one_step) {
 }
 END_TEST
 
+static atomic_uint_fast64_t stopped_at_ns; /* the engine's clock; 0: it runs */
+
+static uint64_t stoppable_ns(struct env *env) {
+  const uint64_t stopped = stopped_at_ns;
+  return stopped ? stopped : env_posix()->ops->mono_ns(env);
+}
+
+static void *resume_clock_once_logged(void *arg) {
+  AWAIT("the step to be logged", written() == 1);
+  stopped_at_ns = 0;
+  return arg;
+}
+
 /* It may be committed yet, and a second one would draw another tag. */
 START_TEST(a_step_that_is_in_doubt_is_not_made_again) {
+  static struct env_ops ops;
+  static struct env env = {&ops};
+  pthread_t resumer;
   dw_lsn lsn;
   close_engine();
+  ops = *env_posix()->ops;
+  ops.mono_ns = stoppable_ns;
+  config.env = &env;
   options.mode = DW_SYNC;
   options.ack_timeout_ms = 50;
   open_engine();
   acks(e, 0, 0);
-  do ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_TIMEOUT);
-  while (!written()); /* the write may time out before it is logged */
+  stopped_at_ns = engine_now_ns(e);
+  ck_assert_int_eq(pthread_create(&resumer, NULL, resume_clock_once_logged, NULL), 0);
+  ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_TIMEOUT);
+  pthread_join(resumer, NULL);
   ck_assert_uint_eq(lsn, 1);
   ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_STALE);
   ck_assert_uint_eq(written(), 1);

@@ -261,7 +261,7 @@ START_TEST(it_reads_as_any_engine_does_and_refuses_to_write_with_the_reason) {
   ck_assert_int_eq(dw_forget(reader, 1), DW_READ_ONLY);
   ck_assert_int_eq(dw_upgrade_finish(reader, NULL), DW_READ_ONLY);
   ck_assert_int_eq(dw_wait(reader, 2, NULL), DW_OK);
-  ck_assert_int_eq(dw_wait(reader, 3, NULL), DW_TIMEOUT);
+  ck_assert_int_eq(dw_wait(reader, 3, &(dw_write_options){.timeout_ms = 1}), DW_TIMEOUT);
   dw_value v;
   dw_read_options ro = {.consistency = DW_SESSION, .min_lsn = 2, .wait_ms = 60000};
   ck_assert_int_eq(dw_get(reader, &ro, "a", 1, &v), DW_OK);

@@ -353,7 +353,7 @@ static void take_mutex(void *arg) {
   (void)arg;
   struct timespec until;
   clock_gettime(CLOCK_REALTIME, &until);
-  until.tv_sec += 5;
+  until.tv_sec += 60;
   looks++;
   ck_assert_int_eq(pthread_mutex_timedlock(&e->mu, &until), 0);
   pthread_mutex_unlock(&e->mu);

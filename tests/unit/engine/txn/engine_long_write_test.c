@@ -264,16 +264,13 @@ START_TEST(a_full_disk_refuses_a_staged_part) {
 }
 END_TEST
 
-/* The store may publish its own rate at any time, so this tries until a part has been charged. */
 static int stage_parts(void *arg, struct write_view *v, dw_batch *out) {
   static const char value[200000];
   dw_batch part = {.tag = out->tag};
   int rc = write_view_expect_long(v);
   if (rc == DW_OK) rc = batch_put_in(&part, NS_ELEMENTS, "idef", 4, value, sizeof value);
-  for (int i = 0; rc == DW_OK && i < 20 && !e->pacing.delays; i++) {
-    e->pacing.rate = PACING_MIN_RATE;
-    rc = write_view_stage(v, &part);
-  }
+  e->pacing.rate = PACING_MIN_RATE;
+  if (rc == DW_OK) rc = write_view_stage(v, &part);
   *(uint64_t *)arg = e->pacing.delays;
   e->pacing.rate = 0;
   buf_free(&part.body);
@@ -287,9 +284,13 @@ static int decide_parts(void *arg, struct write_view *v, dw_batch *out) {
 
 START_TEST(staged_parts_are_paced_while_the_store_is_behind) {
   uint64_t delays = 0;
+  close_engine();
+  env_remove_tree(env_posix(), dir);
+  config.store = store_mem(); /* this store publishes no rate of its own */
+  open_engine();
   OK(engine_upgrade(e, true, NULL));
   OK(conditional_write(e, NULL, NULL, &(struct conditional_write){decide_parts, &delays}, NULL));
-  ck_assert_uint_ge(delays, 1);
+  ck_assert_uint_eq(delays, 1);
 }
 END_TEST
 

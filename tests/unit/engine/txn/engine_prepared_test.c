@@ -1,5 +1,5 @@
-/* Tests prepared transactions in one cluster (engine/prepared/). All but the last test control the clock. The simulator
- * covers failovers and several clusters. */
+/* Tests prepared transactions in one cluster (engine/prepared/). All tests control the clock. The simulator covers
+ * failovers and several clusters. */
 #include <pthread.h>
 #include <stdio.h>
 
@@ -19,6 +19,7 @@
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/merge/exchange.h"
 #include "engine/prepared/id_mark.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/own_time.h"
@@ -906,37 +907,54 @@ static void *add_many(void *prepares) {
   return NULL;
 }
 
-/* On a busy machine, a short timeout can pass in the queue, before the write meets the lock. */
-static bool met_lock_of(const dw_token *id, int rc) {
-  ck_assert_int_eq(rc, DW_TIMEOUT);
-  if (strstr(dw_last_error(), "timed out in the queue")) return false;
-  ck_assert_msg(strstr(dw_last_error(), prepared_id_text(id).text), "%s", dw_last_error());
-  return true;
+static bool a_write_waits_for_a_lock(void) {
+  engine_lock(e);
+  const bool waits = e->writers.lock_waits.list.head != NULL;
+  engine_unlock(e);
+  return waits;
 }
 
+static void *time_out_at_lock(void *arg) {
+  AWAIT("a write to wait for the lock", a_write_waits_for_a_lock());
+  test_clock_skip_ms(options.ack_timeout_ms);
+  return arg;
+}
+
+#define WAITS_FOR_LOCK_OF(id, call)                                                                                    \
+  do {                                                                                                                 \
+    pthread_t skipper;                                                                                                 \
+    ck_assert_int_eq(pthread_create(&skipper, NULL, time_out_at_lock, NULL), 0);                                       \
+    FAILS(call, DW_TIMEOUT, prepared_id_text(id).text);                                                                \
+    pthread_join(skipper, NULL);                                                                                       \
+  } while (0)
+
 START_TEST(blocking_calls_wait_for_locks_and_lose_no_update) {
-  const dw_write_options brief = {.timeout_ms = 20};
   pthread_t threads[4];
   dw_lsn lsn;
+  test_clock_start();
   config = (struct engine_config){.threads = true};
-  options.ack_timeout_ms = 60000;
   start();
   OK(dw_token_make(&a));
   OK(prepare(writing(begin(), "user:1"), &a, &alone));
-  AWAIT("the lock", met_lock_of(&a, dw_put(e, &brief, TEXT("user:1"), "v", 1, &lsn)));
+  WAITS_FOR_LOCK_OF(&a, dw_put(e, NULL, TEXT("user:1"), "v", 1, &lsn));
   ck_assert_uint_eq(lsn, 0);
-  AWAIT("the lock", met_lock_of(&a, dw_erase(e, &brief, TEXT("user:"), DW_ERASE_PREFIX, NULL)));
-  AWAIT("the lock", met_lock_of(&a, dw_erase(e, &brief, TEXT("user:1"), 0, NULL)));
+  WAITS_FOR_LOCK_OF(&a, dw_erase(e, NULL, TEXT("user:"), DW_ERASE_PREFIX, NULL));
+  WAITS_FOR_LOCK_OF(&a, dw_erase(e, NULL, TEXT("user:1"), 0, NULL));
   for (int i = 0; i < 4; i++) pthread_create(&threads[i], NULL, add_many, i % 2 ? e : NULL);
   for (int i = 0; i < 4; i++) pthread_join(threads[i], NULL);
   expect("n", "400");
 }
 END_TEST
 
+static void teardown(void) {
+  engine_fixture_end();
+  test_clock_end();
+}
+
 int main(void) {
   Suite *s = suite_create("engine_prepared");
   TCase *t = tcase_create("prepared");
-  tcase_add_checked_fixture(t, own_time_start, engine_fixture_end);
+  tcase_add_checked_fixture(t, own_time_start, teardown);
   tcase_add_test(t, writes_appear_at_the_commit_and_steps_can_be_repeated);
   tcase_add_test(t, a_late_prepare_fails_before_and_after_its_abort_is_deleted);
   tcase_add_test(t, a_decision_stays_until_every_participant_has_confirmed);

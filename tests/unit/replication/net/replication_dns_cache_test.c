@@ -23,6 +23,7 @@
 #include "replication/net/transport.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
+#include "tests/support/fixtures/thread_state.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -186,7 +187,7 @@ START_TEST(a_changed_address_is_used_at_the_first_attempt) {
   const struct dns_policy patient = {20, 600000};
   ck_assert_uint_eq(find("db:70", 60000), 1);
   answer = 2;
-  poll(NULL, 0, 21); /* until the answer is old */
+  skipped_s++; /* the answer is old */
   ck_assert_int_eq(dns_wait("db:71", patient, 60000, NULL, &found), DW_OK);
   ck_assert_uint_eq(ntohl(found.at[0].v4.sin_addr.s_addr) & 255, 2);
   ck_assert_uint_eq(ntohs(found.at[0].v4.sin_port), 71);
@@ -232,14 +233,41 @@ START_TEST(a_forked_child_does_not_wait_for_its_parents_lookup) {
 END_TEST
 #endif
 
+static int bind_to_loopback(unsigned *port) {
+  struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+  socklen_t n = sizeof at;
+  const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  ck_assert_int_eq(bind(fd, (struct sockaddr *)&at, n), 0);
+  ck_assert_int_eq(getsockname(fd, (struct sockaddr *)&at, &n), 0);
+  *port = ntohs(at.sin_port);
+  return fd;
+}
+
+#define ETCD_TIMEOUT_S 600u
+
+/* The main thread sleeps only while it waits for the lookup. The first endpoint gets half of the timeout. */
+static void *use_up_first_share(void *arg) {
+  AWAIT("the wait for the lookup", thread_is_blocked_in(getpid(), SYS_clock_nanosleep));
+  skipped_s += ETCD_TIMEOUT_S / 2;
+  return arg;
+}
+
 /* Nobody listens at either address: what counts is that the name server costs the call no more than its time. */
 START_TEST(an_etcd_whose_name_server_hangs_costs_no_more_than_the_time_out) {
   struct coordinator *c;
   bool done;
+  char url[64];
+  pthread_t skipper;
+  unsigned port;
+  const int fd = bind_to_loopback(&port);
+  snprintf(url, sizeof url, "etcd://e1:%u,127.0.0.1:%u", port, port);
   hang(true);
-  ck_assert_int_eq(coordinator_open("etcd://e1:1,127.0.0.1:1", &c), DW_OK);
+  ck_assert_int_eq(coordinator_open(url, &c), DW_OK);
+  ck_assert_int_eq(pthread_create(&skipper, NULL, use_up_first_share, NULL), 0);
   struct coord_change change = {.key = "/t/a", .value = "2"};
-  ck_assert_int_eq(c->ops->txn(c, NULL, 0, &change, 1, 2000, &done), DW_IO); /* the second one refuses */
+  ck_assert_int_eq(c->ops->txn(c, NULL, 0, &change, 1, ETCD_TIMEOUT_S * 1000, &done), DW_IO); /* the second refuses */
+  pthread_join(skipper, NULL);
+  close(fd);
   c->ops->destroy(c);
   AWAIT("the abandoned lookup to hang", waiting() == 1);
 }
@@ -254,12 +282,8 @@ static void *answer_once(void *arg) {
 }
 
 static int listen_on_loopback(unsigned *port) {
-  struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-  socklen_t n = sizeof at;
-  const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  ck_assert(bind(fd, (struct sockaddr *)&at, n) == 0 && listen(fd, 16) == 0);
-  ck_assert_int_eq(getsockname(fd, (struct sockaddr *)&at, &n), 0);
-  *port = ntohs(at.sin_port);
+  const int fd = bind_to_loopback(port);
+  ck_assert_int_eq(listen(fd, 16), 0);
   return fd;
 }
 

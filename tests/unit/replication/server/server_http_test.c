@@ -10,6 +10,8 @@
 #include "replication/cli/status/status_table.h"
 #include "replication/net/net.h"
 #include "replication/server/status/status_json.h"
+#include "tests/preload/clock.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "wal/base/status.h"
 
@@ -300,6 +302,7 @@ static void setup(void) {
   ck_assert_uint_ne(http_server_port(server), 0);
 }
 static void teardown(void) {
+  test_clock_end();
   http_server_stop(server);
 }
 
@@ -375,10 +378,15 @@ END_TEST
 
 START_TEST(requests_that_time_out_behind_a_hung_read_are_dropped) {
   http_server_stop(server);
-  const struct http_options o = {.listen = "127.0.0.1:0", .collect = collect, .arg = &collect_rc, .patience_ms = 2000};
+  test_clock_start();
+  const struct http_options o = {.listen = "127.0.0.1:0", .collect = collect, .arg = &collect_rc, .patience_ms = 60000};
   ck_assert_int_eq(http_server_start(&o, &server), DW_OK);
   const int running = hang_a_request();
-  ck_assert_int_eq(get("GET", "/status"), 0);
+  const int queued = send_request(metrics_request, strlen(metrics_request));
+  AWAIT("the second request", http_server_requests(server) == 2);
+  ck_assert_int_eq(get("GET", "/healthz"), 200); /* the thread that answers this has queued the second request */
+  test_clock_skip_ms(o.patience_ms);
+  ck_assert_int_eq(read_answer(queued), 0);
   ck_assert_int_eq(read_answer(running), 0);
   disk_hangs = false;
   ck_assert_int_eq(get("GET", "/status"), 200);

@@ -7,17 +7,17 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
-#include <time.h>
 
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
+#include "tests/support/fixtures/thread_state.h"
 
 #define MB ((size_t)1 << 20)
 
 static void *taken;
 
 static void *give_back(void *arg) {
-  nanosleep(&(struct timespec){0, 50000000},
-            NULL); /* about when the other one waits; if not yet, it finds all it needs */
+  AWAIT("the main thread to wait for memory", thread_is_blocked_in(getpid(), SYS_clock_nanosleep));
   munmap(taken, 600 * MB);
   return arg;
 }

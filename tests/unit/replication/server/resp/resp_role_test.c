@@ -14,6 +14,7 @@
 #include "replication/net/net.h"
 #include "replication/server/resp/exec/writes/large_write.h"
 #include "replication/server/resp/server.h"
+#include "tests/preload/clock.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/resp_talk.h"
@@ -33,12 +34,14 @@ static pthread_mutex_t known_mu = PTHREAD_MUTEX_INITIALIZER;
 static char primary_client[64];
 static uint64_t primary_node;
 static dw_peer_state link_state;
+static atomic_bool looked_up; /* the status was read after the last change */
 
 static void know(uint64_t node, const char *client, dw_peer_state state) {
   pthread_mutex_lock(&known_mu);
   primary_node = node;
   snprintf(primary_client, sizeof primary_client, "%s", client);
   link_state = state;
+  looked_up = false;
   pthread_mutex_unlock(&known_mu);
 }
 
@@ -55,6 +58,7 @@ static int no_point(void *ctx, uint32_t ms, dw_lsn *lsn) {
 static void fill_status(void *ctx, dw_status *s) {
   (void)ctx;
   pthread_mutex_lock(&known_mu);
+  looked_up = true;
   s->primary_node = primary_node;
   s->primary_state = link_state;
   if (link_state != DW_PEER_DISCONNECTED) snprintf(s->primary, sizeof s->primary, "10.0.0.2:7400");
@@ -117,6 +121,7 @@ static void setup(void) {
   env_ops = *env_posix()->ops;
   env_ops.mono_ns = stoppable_ns;
   stopped_at_ns = 0;
+  test_clock_start();
   store = *store_mem();
   store.open = open_store;
   store.look = look;
@@ -141,6 +146,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
+  test_clock_end();
   read_held = false;
   close(fd);
   dw_stop(e);
@@ -156,7 +162,7 @@ static void reconnect(void) {
 }
 
 static void age_the_view(void) { /* who is primary is looked up every 50 ms */
-  usleep(60000);
+  test_clock_skip_ms(50);
 }
 
 static const char *ask(const char *command) {
@@ -496,7 +502,7 @@ START_TEST(subscribers_hear_of_another_primary) {
   talk_expect(pattern, "*4\r\n$8\r\npmessage\r\n$3\r\n+s*\r\n$14\r\n+switch-master\r\n$33\r\nshop 127.0.0.1 6379 "
                        "10.0.0.2 6379\r\n");
   know(0, "", DW_PEER_DISCONNECTED); /* not to know is no news */
-  usleep(20000);
+  AWAIT("the server to notice", looked_up);
   know(3, "10.0.0.3:6379", DW_PEER_STREAMING);
   talk_expect(plain, "*3\r\n$7\r\nmessage\r\n$14\r\n+switch-master\r\n$32\r\nshop 10.0.0.2 6379 10.0.0.3 6379\r\n");
   talk(deaf, "PING\r\n", "*2\r\n$4\r\npong\r\n$0\r\n\r\n");
