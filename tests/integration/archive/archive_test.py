@@ -82,7 +82,7 @@ def the_primary_is_lost(c):
     old, new, other = c.nodes
     await_("followers have all", lambda: all(n.status()["applied_lsn"] == c.lsn() for n in (new, other)))
     old.kill()
-    dabbawal("promote", new.address)
+    dabbawal("promote", new.address, "--timeout", "30s")
     dabbawal("follow", other.address, new.peer)
     c.primary = new
     c.nodes.remove(old)

@@ -173,7 +173,7 @@ class Cluster:
 
     def promote(self):
         old, self.primary = self.primary, self.rng.choice(self.followers())
-        dabbawal("promote", self.nodes[self.primary].resp)
+        dabbawal("promote", self.nodes[self.primary].resp, "--timeout", "30s")
         await_("the probe write", lambda: self.nodes[self.primary].status()["last_failover"]["verified"])
         self.log.append(self.log[-1])
         return old

@@ -299,7 +299,7 @@ def a_loss_is_found_and_remembered_across_restarts(processes, store):
     store.objects.clear()
     node.start()
     await_("the loss is recorded", lambda: store.keys(".loss") and store.keys("dabbawal-archive"))
-    assert "lifecycle rules" in dabbawal("doctor", node.resp, code=6)
+    assert "lifecycle rules" in dabbawal("doctor", "--timeout", "20s", node.resp, code=6)
     node.kill()
     acknowledge_loss(node.start(), store, "emptied")
 

@@ -93,7 +93,7 @@ def split(old, new, url):
 
 def erase_on_the_other_timeline(old, new):
     old.freeze()
-    dabbawal("promote", new.resp, "--force")
+    dabbawal("promote", new.resp, "--force", "--timeout", "30s")
     dabbawal("forget", new.resp, 1, code=None)
     erasure = erase(new, "--prefix", "customer")
     await_complete(new, 2)
@@ -206,7 +206,7 @@ def an_erasure_that_a_failover_has_lost_is_named(old, new):
     says(dabbawal("erase", old.resp, "customer", code=1), "INDOUBT")
     await_("both records", lambda: len(list(pathlib.Path("archive").glob("*/erasures/*"))) == 2)
     old.stop()
-    dabbawal("promote", new.resp, "--force")
+    dabbawal("promote", new.resp, "--force", "--timeout", "30s")
     new.set("customer", "newer")
     archive_a_write(new)
     said, data = restore(url)

@@ -2,19 +2,17 @@
 # test: coverage
 
 import pathlib
-import re
 import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import archive_a_write, await_complete, erase, erasures, pass_tolerance, pull, start_named
+from markers import archive_a_write, await_complete, erase, erase_in_doubt, erasures, pass_tolerance, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, free_ports
 from scenes import PASSWORD, add_user, play, says
 
 SECRET = "passport-Vj4Hn8Bd2Ys"
-IMPATIENT = ("--ack-timeout", "500ms")  # for a primary whose follower is away
 WARNING = "warning: an erasure comes from another timeline"
 
 
@@ -34,7 +32,7 @@ def split(old, new, *flags):
 
 def promote(new, *flags):
     new.start("--node-id", 2, "--primary", *free_ports(1), *flags)  # nothing listens there
-    dabbawal("promote", new.resp, "--force")
+    dabbawal("promote", new.resp, "--force", "--timeout", "30s")
 
 
 def diverged_writes_of_a_fast_clock_are_erased(old, new):
@@ -69,11 +67,14 @@ def restore_old_timeline(old, new, ahead):
     """Returns what the restore has printed, and its data. The new timeline's log is not archived."""
     url = f"file://{old.processes.dir}/archive"
     split(old, new, "--archive", url, "--archive-interval", "50ms")
-    run_ahead(ahead)
+    if ahead is old:
+        run_ahead(old)
     old.restart().set("customer", SECRET)
     old.stop()
-    promote(new, *IMPATIENT)
-    erase_unconfirmed(new)
+    with clock.controlled():  # only for this node
+        clock.advance(3600 if ahead is new else 0)
+        promote(new)
+        erase_unconfirmed(new)
     old.start().set("customer:new", "newer")  # before the archive has the erasure, which a start would apply
     dabbawal("backup", url, "--from", new.resp)
     lsn, epoch = archive_a_write(old), old.status()["epoch"]
@@ -81,7 +82,7 @@ def restore_old_timeline(old, new, ahead):
 
 
 def erase_unconfirmed(node):
-    await_("the erasure", lambda: re.search(r'id(=|":)', dabbawal("erase", node.resp, "--prefix", "customer", "--json", code=None)))
+    says(erase_in_doubt(node, "PREFIX", "customer"), "INDOUBT", " id=")
 
 
 def a_restore_warns_if_a_fast_clock_keeps_erased_values(old, new):
@@ -99,8 +100,9 @@ def a_restore_warns_if_it_applies_an_erasure_that_a_failover_has_lost(old, new):
     url = f"file://{old.processes.dir}/archive"
     archiving = ("--archive", url, "--archive-interval", "50ms")
     split(old, new, *archiving)
-    run_ahead(old)
-    erase_unconfirmed(old.restart(*old.flags, *IMPATIENT))
+    with clock.controlled():  # only for this node
+        clock.advance(3600)
+        erase_unconfirmed(old.restart())
     await_("both records", lambda: len(list(pathlib.Path("archive").glob("*/erasures/*"))) >= 2)
     old.stop()
     promote(new, *archiving)

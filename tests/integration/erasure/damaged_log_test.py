@@ -74,7 +74,7 @@ def the_store_has_the_erasure(old, new):
     old.set("customer", SECRET)
     old.stop()
     new.start()
-    dabbawal("promote", new.resp, "--force")
+    dabbawal("promote", new.resp, "--force", "--timeout", "30s")
     old.start("--node-id", 1, "--primary", new.listen, "--auto-rejoin", "--apply-delay", "1ms")
     new.await_followers(1, counting=False)
     diverged = next(pathlib.Path(old.dir).glob("diverged/*.blocks"))

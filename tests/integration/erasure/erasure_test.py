@@ -7,9 +7,10 @@ import sys
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, archive_a_write, await_complete, await_reason, erase, erasures, report, token
+import clock
+from markers import Markers, archive_a_write, await_complete, await_reason, erase, erase_in_doubt, erasures, report, token
 from nodes import dabbawal, start_cluster, tool
-from processes import HOST, await_, eventually, free_ports
+from processes import HOST, await_, free_ports
 from scenes import play, pretender, refusal, says
 
 
@@ -28,7 +29,7 @@ def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
     assert n1.metric("erasures_open") == [1] and m.find(n3.dir)
     n1.kill()
     n3.start()
-    dabbawal("promote", n2.resp)
+    dabbawal("promote", n2.resp, "--timeout", "30s")
     await_reason(n2, "node 1")
     n1.start(*n1.flags, "--primary", n2.listen)  # in async mode, it would apply a last commit that no follower has
     await_complete(n2, 2)
@@ -69,7 +70,7 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
          "Check with")
     await_("both records", lambda: len(list(archive.glob("*/erasures/*"))) == 2)
     n2.start("--node-id", 2, "--primary", *free_ports(1))  # nothing listens there, so it stays behind
-    dabbawal("promote", n2.resp, "--force")
+    dabbawal("promote", n2.resp, "--force", "--timeout", "30s")
     n1.redis.execute_command("DW.REJOIN", n2.peer)
     n2.await_followers(1, counting=False)
     again = erase(n2, "key")
@@ -85,10 +86,7 @@ def check_that_only_the_erasure_fails(mode, n1, n2, n3, hung):
     n1.set("key", 1)
     for node in hung:
         node.freeze()
-    with n1.connect() as hasty:
-        hasty.call("DW.MODE", "DEFAULT", "TIMEOUT", 200)
-        reply = eventually("the record", lambda: hasty.ask("DW.ERASE", "KEY", "key"), lambda text: " id=" in text)
-    says(reply, "INDOUBT lsn=", "a failover can bring its keys back")
+    says(erase_in_doubt(n1, "KEY", "key"), "INDOUBT lsn=", " id=", "a failover can bring its keys back")
     n1.set("other", 1)
     assert not n1.redis.exists("key") and len(erasures(n1)) == 2
     for node in hung:
@@ -96,10 +94,12 @@ def check_that_only_the_erasure_fails(mode, n1, n2, n3, hung):
     await_complete(n1, 2)
 
 
+@clock.controlled()
 def a_hung_follower_fails_only_the_erasure_in_async_mode(n1, n2, n3):
     check_that_only_the_erasure_fails("async", n1, n2, n3, hung=[n3])
 
 
+@clock.controlled()
 def hung_followers_fail_only_the_erasure_in_semi_sync_mode(n1, n2, n3):
     check_that_only_the_erasure_fails("semi-sync", n1, n2, n3, hung=[n2, n3])
 

@@ -31,7 +31,7 @@ def a_reader_is_told_if_a_failover_brings_back_what_it_has_missed(old, new):
     dabbawal("feed", old.resp, "--from", commit["position"], "--no-follow")
 
     old.kill()
-    dabbawal("promote", new.start().resp, "--force")
+    dabbawal("promote", new.start().resp, "--force", "--timeout", "30s")
     assert new.redis.get("card") == b"1234"
     done = tool("feed", new.resp, "--from", commit["position"], "--no-follow")
     assert done.returncode, done

@@ -144,12 +144,12 @@ def keys_that_changed_before_the_erasure_arrived_are_reported(a, c):
         assert kept_keys(node) == [3] and report(node, erasure)["kept_keys"] == 3, erasures(node)
         assert node.redis.get("cust:set") == b"newer" and len(keys(node)) == 4
     says(dabbawal("erasure", "list", a.resp), "not erased: at least 3 linked keys", "Erase again")
-    says(tool("doctor", a.resp, "--compliance").stdout, "has kept at least 3 linked keys")
+    says(tool("doctor", "--timeout", "20s", a.resp, "--compliance").stdout, "has kept at least 3 linked keys")
     erase(a, "--prefix", "cust:")
     for node in (a, c):
         await_complete(node, 2)
         assert kept_keys(node) == [0, 0] and not keys(node)
-    assert json.loads(tool("doctor", a.resp, "--compliance", "--json").stdout)["erasures"]["kept_keys"] == []
+    assert json.loads(tool("doctor", "--timeout", "20s", a.resp, "--compliance", "--json").stdout)["erasures"]["kept_keys"] == []
     assert not (found := m.find(a.dir, c.dir)), found
 
 

@@ -50,7 +50,7 @@ class Story:
         old.set("lost but not erased", "evidence")
         old.stop()
         primary.start()
-        dabbawal("promote", primary.resp, "--force")
+        dabbawal("promote", primary.resp, "--force", "--timeout", "30s")
         old.start("--node-id", 1, "--primary", primary.listen, "--auto-rejoin", *flags)
         primary.await_followers(1, counting=False)
         assert old.status()["bootstraps"] == 1

@@ -76,6 +76,20 @@ def erase(node, *words):
     return IN_DOUBT.search(done.stderr)[1] if done.returncode else json.loads(done.stdout)["id"]
 
 
+def erase_in_doubt(node, how, key):
+    """Lets the timeout expire after the node has logged the erasure, and returns the reply. The node needs a controlled clock."""
+    def shows_key():
+        return f'"{key}"' in dabbawal("wal", "dump", node.dir)
+
+    assert shows_key()
+    with node.connect() as client:
+        client.call("DW.MODE", "DEFAULT", "TIMEOUT", 30000)
+        client.send(("DW.ERASE", how, key))
+        await_("the erasure in the log", lambda: not shows_key())
+        clock.skip(30)
+        return client.raw().decode()
+
+
 def erasures(node):
     return json.loads(node.call("DW.ERASE", "LIST"))
 
@@ -107,6 +121,20 @@ def deliver(source, *pullers, prefix=""):
     key = f"{prefix}tick:{time.monotonic_ns()}"
     source.set(key, 1)
     await_("the links", lambda: all(puller.call("EXISTS", key) for puller in pullers))
+
+
+@contextlib.contextmanager
+def in_contact(seller, *others, prefix=""):
+    """For a sale that needs the stock of the others. The scene needs a controlled clock.
+
+    A sale waits for 2 seconds at most, and only for clusters that have confirmed the seller's writes in time."""
+    with clock.slowed(10):
+        for _ in range(3):  # the progress follows the writes
+            deliver(seller, *others, prefix=prefix)
+            for other in others:
+                deliver(other, seller, prefix=prefix)
+            clock.skip(0.1)
+        yield
 
 
 def pull(node, source):

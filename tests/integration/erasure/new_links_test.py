@@ -203,7 +203,7 @@ def a_cluster_that_only_pulls_completes_and_keeps_older_values_out(source, pulle
     erasure = erase(puller, "--prefix", "cust:")
     await_complete(puller)
     assert [cluster["name"] for cluster in report(puller, erasure)["unpurged_clusters"]] == ["source"]
-    says(tool("doctor", puller.resp, "--compliance").stdout, "The linked cluster source has not confirmed 1 erasure")
+    says(tool("doctor", "--timeout", "20s", puller.resp, "--compliance").stdout, "The linked cluster source has not confirmed 1 erasure")
     source.set("cust:newer", 1)
     dabbawal("link", "resume", puller.resp, "in")
     deliver(source, puller)

@@ -44,7 +44,7 @@ def a_former_primary_is_awaited_after_a_restart_and_named_once_forgotten(old, ne
     await_("the roster", lambda: os.path.exists(f"{new.dir}/ROSTER"))
     old.kill()
     new.kill()
-    dabbawal("promote", new.start().resp, "--force")
+    dabbawal("promote", new.start().resp, "--force", "--timeout", "30s")
     start_erasure(new)
     await_reason(new, "node 1 ")
     dabbawal("forget", new.resp, 1)
@@ -63,7 +63,7 @@ def a_new_primary_waits_for_a_node_that_it_has_never_met(first, absent, last):
     first.await_followers(0, counting=False)
     join(last, 3, first)
     first.kill()
-    dabbawal("promote", last.resp, "--force")
+    dabbawal("promote", last.resp, "--force", "--timeout", "30s")
     start_erasure(last)
     await_reason(last, "node ")
     dabbawal("forget", last.resp, 1)
@@ -76,9 +76,9 @@ def a_new_primary_waits_for_a_node_that_it_has_never_met(first, absent, last):
     start_erasure(last)
     await_complete(last, 3)
     assert unpurged(last) == [[1], [1, 2], []]
-    compliance = json.loads(tool("doctor", last.resp, "--compliance", "--json").stdout)
+    compliance = json.loads(tool("doctor", "--timeout", "20s", last.resp, "--compliance", "--json").stdout)
     assert {one["node_id"]: one["erasures"] for one in compliance["erasures"]["unpurged_nodes"]} == {"1": 2, "2": 1}
-    says(tool("doctor", last.resp, "--compliance").stdout, "Node 1 ", "before it had confirmed 2 erasures")
+    says(tool("doctor", "--timeout", "20s", last.resp, "--compliance").stdout, "Node 1 ", "before it had confirmed 2 erasures")
 
 
 def succeed(old, new, node_id):
@@ -86,7 +86,7 @@ def succeed(old, new, node_id):
     join(new, node_id, old)
     new.await_status("the members", lambda status: len(status["members"]) == 2)
     old.kill()
-    dabbawal("promote", new.resp, "--force")
+    dabbawal("promote", new.resp, "--force", "--timeout", "30s")
 
 
 def nodes_that_left_before_the_first_erasure_outlast_all_that_knew_them(first, forgotten, absent, second, third):
@@ -179,7 +179,7 @@ def a_node_that_has_left_the_peers_is_awaited(n1, n2, n3):
     n2.await_status("all members", lambda status: len(status["members"]) == 3)
     for node in (n1, n2, n3):
         node.stop()
-    dabbawal("promote", n2.start("--node-id", 2, "--primary", n1.listen, "--mode", "async", "--retain", "1ms").resp, "--force")
+    dabbawal("promote", n2.start("--node-id", 2, "--primary", n1.listen, "--mode", "async", "--retain", "1ms").resp, "--force", "--timeout", "30s")
     start_erasure(n2)
     await_reason(n2, "node ")
     dabbawal("forget", n2.resp, 1)

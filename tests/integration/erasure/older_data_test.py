@@ -145,7 +145,7 @@ def a_follower_has_the_erasure(old, new, accepted):
     await_refusal(old.restart("--node-id", 1), "declare-copy")
     dabbawal("declare-copy", shutil.copytree(old.stop().dir, accepted.dir))
     assert accepted.start().call("GET", "customer") == SECRET
-    dabbawal("promote", new.start().resp, "--force")
+    dabbawal("promote", new.start().resp, "--force", "--timeout", "30s")
     old.start()
     dabbawal("rejoin", old.resp, "--primary", new.listen)
     eventually("the rejoin", lambda: old.ask("MGET", "customer", "other"), lambda reply: reply == [None, "stays"])

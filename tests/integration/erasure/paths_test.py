@@ -130,7 +130,7 @@ class Story:
         old.call("DW.ONCE", token(), "EVAL", "redis.call('SET', 'lost', 'kept') return redis.call('GET', 'erased:old')", 0)
         old.stop()
         primary.start()
-        dabbawal("promote", primary.resp, "--force")
+        dabbawal("promote", primary.resp, "--force", "--timeout", "30s")
         old.start("--node-id", 1, "--primary", primary.listen, "--auto-rejoin")
         primary.await_followers(1, counting=False)
         self.diverged = next(pathlib.Path(old.dir).glob("diverged/*.blocks"))

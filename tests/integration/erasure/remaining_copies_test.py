@@ -53,7 +53,7 @@ def a_backup_is_due_after_the_store_is_encrypted(node):
 
 def lost_erasures(node):
     """Returns their ids, and the levels of the findings about them."""
-    facts = json.loads(tool("doctor", node.resp, "--compliance", "--json").stdout)
+    facts = json.loads(tool("doctor", "--timeout", "20s", node.resp, "--compliance", "--json").stdout)
     assert any("no archive records" in sentence for sentence in facts["not_checked"]), facts
     return ([one["id"] for one in facts["backups"][0]["lost_erasures"]],
             [one["level"] for one in facts["findings"] if one["finding"] == "erasure-lost"])
@@ -72,14 +72,14 @@ def erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated(node, n
         shutil.rmtree(node.dir)
         shutil.move(key, node.dir)
         node.start("--archive", url, "--primary", nobody.listen)  # a start as the primary would apply the erasure
-        dabbawal("promote", node.resp, "--force")
+        dabbawal("promote", node.resp, "--force", "--timeout", "30s")
         assert node.redis.exists(key)
         return erasure
 
     node.start()
     first = lose_an_erasure("first")
     assert lost_erasures(node) == ([first], ["warning"])
-    says(tool("doctor", node.resp, "--compliance").stdout, f"the erasure {first}, which the cluster has lost")
+    says(tool("doctor", "--timeout", "20s", node.resp, "--compliance").stdout, f"the erasure {first}, which the cluster has lost")
     erase(node, "first")
     assert lost_erasures(node) == ([first], ["note"])
     second = lose_an_erasure("second")

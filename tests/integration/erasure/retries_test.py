@@ -7,7 +7,8 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import Markers, archive_flags, await_complete, await_reason, deliver, erase, erasures, pass_tolerance, pull, start_named, token
+from markers import (Markers, archive_flags, await_complete, await_reason, deliver, erase, erasures, in_contact, pass_tolerance, pull,
+                     start_named, token)
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
 from replays import diverge, relay_to
@@ -133,10 +134,12 @@ def link_with_rule(here, there, prefix, rule):
     return flags[1]
 
 
+@clock.controlled()
 def a_restore_keeps_the_sums_that_another_cluster_still_has(here, there):
     url = link_with_rule(here, there, "stock", "bounded")
     there.call("INCRBY", "stock", 10)
-    await_("the sale", lambda: here.ask("DECRBY", "stock", 10) == 0)
+    with in_contact(here, there):
+        assert here.call("DECRBY", "stock", 10) == 0
     deliver(here, there)
     dabbawal("link", "pause", there.resp, here.name)
     erase(here, "stock")
@@ -153,7 +156,8 @@ def a_restore_to_an_earlier_point_passes_the_erasure_on(here, there):
     m, url = Markers(), link_with_rule(here, there, "gone:stock", "bounded")
     for key, adder, seller in (("gone:stock 1", here, there), ("gone:stock 2", there, here)):
         adder.call("INCRBY", key, 10)
-        await_("the sale", lambda key=key, seller=seller: seller.ask("DECRBY", key, 10) == 0)
+        with in_contact(seller, adder):
+            assert seller.call("DECRBY", key, 10) == 0
     deliver(there, here)
     deliver(here, there)
     lsn = archive(here)
@@ -340,8 +344,7 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     here.call("INCR", "stock")
     lsn = archive(here)
     shutil.copytree(here.stop().dir, "copy")
-    here.start()
-    await_("the sale", lambda: here.ask("DECR", "stock") == 0)
+    assert here.start().call("DECR", "stock") == 0
     deliver(here, there)
     erase(there, "stock")
     await_complete(there)

@@ -70,7 +70,7 @@ def the_guide_works_and_the_operator_sees_the_links(mumbai, chennai):
 
     dabbawal("merge", "set", mumbai.resp, "cart:", "set")
     await_("the finding", lambda: "link-stopped" in findings(mumbai))
-    says(dabbawal("doctor", mumbai.resp, code=5), "The link chennai has stopped", "merge rules", "dabbawal link list")
+    says(dabbawal("doctor", "--timeout", "20s", mumbai.resp, code=5), "The link chennai has stopped", "merge rules", "dabbawal link list")
     says(dabbawal("link", "list", mumbai.resp), "chennai: stopped", "error: ")
     says(mumbai.page("/metrics"), 'link="chennai",state="stopped"} 1')
     await_("the lag to grow", lambda: mumbai.metric("link_lag_seconds")[0] > 0)

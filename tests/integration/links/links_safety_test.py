@@ -7,9 +7,10 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+import clock
 from disks import can_mount, fill, small_disk, use_own_mounts
 from linked import await_recovery, back_up, findings, links, sweep
-from markers import deliver, pull, start_named
+from markers import deliver, in_contact, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
 from scenes import play, says
@@ -128,28 +129,22 @@ def a_clock_that_is_ahead_deletes_nothing_elsewhere(a, b):
         says(findings(node), "link-clock")
 
 
+@clock.controlled()
 def a_buyer_waits_for_the_last_item(a, b, c):
-    """A busy machine can outlast the wait, so a refused attempt is repeated in the region that lacks the item then."""
-    def buy():
-        buyer = a if not shares(a)["n1"] else c
-        return buyer.ask("DECR", "stock") == 0 or not await_("the item to move", lambda: shares(buyer)[buyer.name])
-
     link(b, a, c)
     c.call("INCR", "stock")
-    deliver(c, a)
-    assert any(buy() for _ in range(5))
+    with in_contact(a, c):
+        assert shares(a)["n3"] == 1
+        assert a.call("DECR", "stock") == 0
 
 
+@clock.controlled()
 def a_transaction_gathers_the_stock_for_all_of_its_steps(a, b):
-    def buy():
-        with a.connect() as client:
-            client.pipeline("MULTI", *["DECR stock"] * 4)
-            return client.ask("EXEC") == [3, 2, 1, 0]
-
     link(a, b)
     for node in (a, b):
         node.call("INCRBY", "stock", 2)
-    await_("the sale", buy)
+    with in_contact(a, b):
+        assert a.pipeline("MULTI", *["DECR stock"] * 4, "EXEC")[-1] == [3, 2, 1, 0]
 
 
 def new_stock_stays_out_of_a_region_that_is_down(a, b, c):

@@ -11,6 +11,7 @@ import time
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import dabbawal
 from processes import HOST, await_, eventually
 from scenes import play, refusal, says
@@ -60,14 +61,14 @@ def segments(node):
 
 
 def await_quiet(*nodes):
-    """Waits until no node commits for a second, so that no change circles."""
-    seen = [None, 0.0]
+    """Waits until each link has merged all commits of its source, so that no change circles. A link has its source's name."""
+    def commit_lsns():
+        return {node.name: node.status()["commit_lsn"] for node in nodes}
 
     def quiet():
-        lsns = [node.status()["commit_lsn"] for node in nodes]
-        if lsns != seen[0]:
-            seen[:] = lsns, time.monotonic()
-        return time.monotonic() - seen[1] > 1
+        lsns = commit_lsns()
+        links = [(now, lsn) for node in nodes for name, lsn in lsns.items() if (now := state(node, name))]
+        return all(now["remote_lsn"] >= lsn and not now["lag_commits"] for now, lsn in links) and commit_lsns() == lsns
 
     await_("the clusters stop committing", quiet)
 
@@ -170,7 +171,7 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     await_value(a1, "merged", b"only b and a1 have it")
     a1.kill()
     a2.start()
-    dabbawal("promote", address(a2), "--force")
+    dabbawal("promote", address(a2), "--force", "--timeout", "30s")
     a2.redis.set("new", "primary")
     await_value(b, "new", b"primary")
     await_value(a2, "lost", b"only a1 and b have it")
@@ -207,7 +208,7 @@ def a_forget_that_a_failover_loses_comes_back_and_shares_are_inherited_once(a1, 
     await_state(b, "c", "stopped", "forgotten")
     a1.kill()
     a2.start()
-    dabbawal("promote", address(a2), "--force")
+    dabbawal("promote", address(a2), "--force", "--timeout", "30s")
     a1.start(*FAST, "--primary", a2.peer)  # the inheritance waits for a follower
     dabbawal("rejoin", address(a1))
     await_("the inheritance", lambda: "c" not in shares(a2) and shares(a2) == shares(b))
@@ -424,6 +425,7 @@ def small_writes_that_conflict_with_large_values_do_not_stop_a_link(a, b):
     assert set(data(a).values()) == {b"small"} and len(a.redis.execute_command("DW.CONFLICTS", "LIST")) == 10
 
 
+@clock.controlled()
 def a_link_that_cannot_work_links_nothing(a, b):
     a.start(*FAST)
     b.start(*FAST)
@@ -431,20 +433,21 @@ def a_link_that_cannot_work_links_nothing(a, b):
     a.redis.rpush("jobs", 1, 2)
     for first in range(0, 3000, 500):  # more than one write gives records to
         a.redis.hset("h", mapping={i: "v" * 1000 for i in range(first, first + 500)})
-    says(refusal(a.redis, "DW.LINK", "ADD", "b", address(b)), "nothing was linked", '"h"')
-    for key, rule, value in (("stock", "bounded", -1), ("visits", "counter", 2**58 + 1)):
-        a.redis.set(key, value)
-        a.redis.execute_command("DW.MERGE", "SET", key, rule)
-        says(refusal(a.redis, "DW.LINK", "ADD", "b", address(b), "PREFIX", key), "nothing was linked", f'"{key}" is not between')
-    for node, prefix, rule in ((a, "h", "hash"), (b, "h", "hash"), (b, "n", "counter")):
-        node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
-    link(b, "jobs", [a], "PREFIX", "j")
-    link(b, "counter", [a], "PREFIX", "n")
-    link(b, "hash", [a], "PREFIX", "h")
-    await_state(b, "jobs", "stopped", '"jobs"')
-    await_state(b, "counter", "stopped", "differ")
-    await_state(b, "hash", "streaming")
-    assert a.redis.lpop("jobs") == b"1" and a.redis.incr("n") == 2 and b.redis.hlen("h") == 3000
+    with clock.slowed(5):  # the check of the existing keys ends after 2 seconds
+        says(refusal(a.redis, "DW.LINK", "ADD", "b", address(b)), "nothing was linked", '"h"')
+        for key, rule, value in (("stock", "bounded", -1), ("visits", "counter", 2**58 + 1)):
+            a.redis.set(key, value)
+            a.redis.execute_command("DW.MERGE", "SET", key, rule)
+            says(refusal(a.redis, "DW.LINK", "ADD", "b", address(b), "PREFIX", key), "nothing was linked", f'"{key}" is not between')
+        for node, prefix, rule in ((a, "h", "hash"), (b, "h", "hash"), (b, "n", "counter")):
+            node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
+        link(b, "jobs", [a], "PREFIX", "j")
+        link(b, "counter", [a], "PREFIX", "n")
+        link(b, "hash", [a], "PREFIX", "h")
+        await_state(b, "jobs", "stopped", '"jobs"')
+        await_state(b, "counter", "stopped", "differ")
+        await_state(b, "hash", "streaming")
+        assert a.redis.lpop("jobs") == b"1" and a.redis.incr("n") == 2 and b.redis.hlen("h") == 3000
 
 
 def a_home_with_an_open_reservation_does_not_move(a, b):

@@ -218,7 +218,7 @@ def a_cluster_that_returns_sells_only_when_all_have_returned_its_sales(a, b, c):
     a.call("INCRBY", "stock", 3)
     deliver(a, b)
     b.call("DW.LINK", "PAUSE", "n1")
-    await_("the sale", lambda: a.ask("DECR", "stock") == 2)
+    assert a.call("DECR", "stock") == 2
     deliver(a, c)
     c.stop()
     for name in ("n2", "n3"):

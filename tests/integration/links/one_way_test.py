@@ -5,6 +5,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 import linked
 from linked import await_recovery, back_up, deliver, findings, link_both_ways, links, merge_status, pull, start_named, sweep
 from nodes import Node, dabbawal, faked_clock
@@ -207,19 +208,16 @@ def a_puller_leaves_the_expiry_of_a_collection_to_its_source(a, b):
     assert b.redis.hgetall("cart") == a.redis.hgetall("cart") and b.call("HLEN", "cart") == 2
 
 
+@clock.controlled()
 def a_new_puller_leaves_that_expiry_to_its_source_too(a, b):
     linked.set_up(a, b)
     pull(b, a)
     await_("the support", lambda: merge_status(a)["pulling_clusters"] and not merge_status(a)["older_clusters"])
-
-    def extend_in_time(ttl_ms):
-        b.call("DW.LINK", "RESUME", "n1")
-        a.pipeline("HSET cart tea 1", ("PEXPIRE", "cart", ttl_ms))
-        deliver(a, b)
-        b.call("DW.LINK", "PAUSE", "n1")
-        return a.call("PERSIST", "cart")
-
-    assert any(map(extend_in_time, (500, 2000, 8000, 30000)))
+    a.pipeline("HSET cart tea 1", "EXPIRE cart 30")
+    deliver(a, b)
+    b.call("DW.LINK", "PAUSE", "n1")
+    assert a.call("PERSIST", "cart") == 1
+    clock.skip(30)
     await_("the expiry", lambda: not b.call("EXISTS", "cart"))
     sweep(b)
     b.call("DW.LINK", "RESUME", "n1")

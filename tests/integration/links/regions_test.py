@@ -11,6 +11,9 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+import clock
+from markers import in_contact
 from nodes import dabbawal, run, tls_context
 from processes import HOST, PATIENCE_S, await_
 from scenes import PASSWORD, SOURCE, add_user, play, says
@@ -248,6 +251,7 @@ def a_lost_collection_is_only_described(mumbai, chennai):
     says(dabbawal("conflicts", "show", mumbai.resp, 1), f"lost:     {conflict['value']}", "cannot be restored")
 
 
+@clock.controlled()
 def two_regions_are_lost_at_once(mumbai, chennai, delhi, new_mumbai, new_chennai):
     def replace_chennai():
         output = link("replace", new_chennai, "chennai", delhi, new_mumbai, "--prefix", "shop:", code=None)
@@ -263,7 +267,8 @@ def two_regions_are_lost_at_once(mumbai, chennai, delhi, new_mumbai, new_chennai
     says(await_("the first replacement to be accepted", replace_chennai), "ready for clients")
     link("replace", new_mumbai, "mumbai", delhi, new_chennai, "--prefix", "shop:")
     assert new_mumbai.call("DECRBY", "shop:balance", 100) == 400
-    await_("the sale of the whole stock", lambda: new_chennai.ask("DECRBY", "shop:stock", 90) == 0)
+    with in_contact(new_chennai, new_mumbai, delhi, prefix="shop:"):
+        assert new_chennai.call("DECRBY", "shop:stock", 90) == 0
 
 
 def a_hub_is_replaced_while_a_region_with_other_keys_is_down(hub, east, west, reports, rebuilt):

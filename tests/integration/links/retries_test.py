@@ -21,7 +21,7 @@ def a_write_that_a_failover_has_lost_is_not_repeated(a, follower, b):
     a.pipeline(("DW.ONCE", token, "DECRBY", "count", 30), ("DW.RESERVE", reservation, "count", 5, 3600000))
     deliver(a, b)
     a.kill(), b.stop()
-    dabbawal("promote", follower.start().resp, "--force")
+    dabbawal("promote", follower.start().resp, "--force", "--timeout", "30s")
     retries = ("DW.ONCE", token, "DECRBY", "count", 30), ("DW.RESERVE", reservation, "count", 5, 3600000), ("DW.OUTCOME", token)
     retries += (("DW.CANCEL", reservation),)
     for retry in retries:
@@ -45,7 +45,7 @@ def the_router_reports_such_a_retry_at_once(a, follower, b, processes):
         client.send(("DECRBY", "count", 5))
         await_("the request to be sent", lambda: router.status()["writes"] == 2)
         a.kill()
-        dabbawal("promote", follower.start().resp, "--force")
+        dabbawal("promote", follower.start().resp, "--force", "--timeout", "30s")
         says(client.raw().decode(), "INDOUBT", UNKNOWN)
         assert client.call("DECR", "count") == 69
 
@@ -65,7 +65,7 @@ def a_refund_that_a_failover_has_lost_is_not_repeated(a, follower, b, voter):
     a.call("DW.CANCEL", lost)
     deliver(a, b)
     a.kill(), b.stop(), voter.start()
-    dabbawal("promote", follower.start().resp)
+    dabbawal("promote", follower.start().resp, "--timeout", "30s")
     says(follower.ask("DW.CANCEL", lost), PENDING)
     b.start()
     for reservation in (lost, kept):
@@ -73,14 +73,16 @@ def a_refund_that_a_failover_has_lost_is_not_repeated(a, follower, b, voter):
     await_replies((follower, b), ["MGET count count:kept"], [["100", "100"]])
 
 
+@clock.controlled()
 def no_failover_can_lose_the_end_of_a_reservation_of_stock(a, follower, b):
     start_pair(a, follower, b, "async")
     b.stop()
     a.call("INCRBY", "count:stock", 1000)
     held = reserve(a, follower, "count:stock", 3600000)
     for key in ("count:stock", "count"):
-        reserve(a, follower, key, 5000)
+        reserve(a, follower, key, 30000)
     follower.kill()
+    clock.skip(30)
     await_("the other refund", lambda: a.call("GET", "count") == "100")
     for command in ("DW.CONFIRM", "DW.CANCEL"):
         says(a.ask(command, held), "must survive a failover")
@@ -89,15 +91,21 @@ def no_failover_can_lose_the_end_of_a_reservation_of_stock(a, follower, b):
     await_("the refund of stock", lambda: a.call("GET", "count:stock") == "970")
 
 
+@clock.controlled()
 def a_forced_removal_ends_the_wait_for_a_sale_that_lacks_a_follower(a, follower, b, voter):
     start_pair(a, follower, b, "async", voter)
     b.stop()
     voter.await_lsn("applied_lsn", a.call("INCRBY", "count:stock", 1000) and a.set("other", 1))
     voter.freeze()
-    says(a.ask("DECR", "count:stock"), "INDOUBT")
+    lsn = a.status()["written_lsn"]
+    with a.connect() as client:
+        client.send("DECR count:stock")
+        await_("the sale in the log", lambda: '"count:stock"' in dabbawal("wal", "dump", a.dir, "--from", lsn + 1))
+        clock.skip(10)
+        says(client.raw().decode(), "INDOUBT")
     follower.await_lsn("written_lsn", a.status()["written_lsn"])
     a.kill(), voter.kill()
-    dabbawal("promote", follower.resp)
+    dabbawal("promote", follower.resp, "--timeout", "30s")
     dabbawal("follow", voter.start().resp, follower.peer)
     follower.await_followers(1)
     eventually("the finding", lambda: findings(follower), lambda found: "writes-in-doubt" in found)
@@ -108,7 +116,7 @@ def a_forced_removal_ends_the_wait_for_a_sale_that_lacks_a_follower(a, follower,
 def retry_after_switchover(a, follower, b):
     token = a.call("DW.TOKEN")
     b.stop()
-    dabbawal("switchover", a.resp, follower.resp)
+    dabbawal("switchover", a.resp, follower.resp, "--timeout", "30s")
     return "DW.ONCE", token, "INCR", "count"
 
 
@@ -163,7 +171,7 @@ def a_write_of_a_former_primary_that_kept_running_is_not_repeated(a, follower, b
     voter.kill()
     follower.await_lsn("applied_lsn", a.set("other", 1))
     a.freeze(), voter.start()
-    dabbawal("promote", follower.resp)
+    dabbawal("promote", follower.resp, "--timeout", "10s")  # it waits for the frozen node for almost half of this time
     b.stop()
     follower.freeze(), voter.kill(), a.thaw()
     clock.advance(7)
@@ -188,7 +196,7 @@ def lose_a_write_that_a_puller_has(a, follower, b, voter):
     assert a.call(*retry) == 70
     deliver(a, b)
     a.kill(), voter.start()
-    dabbawal("promote", follower.start().resp)
+    dabbawal("promote", follower.start().resp, "--timeout", "30s")
     return retry
 
 
@@ -219,7 +227,7 @@ def a_retry_runs_once_the_operator_gives_up_the_puller(a, follower, b, voter):
     dabbawal("follow", voter.resp, follower.peer)
     follower.await_followers(1)
     token = follower.call("DW.TOKEN")
-    dabbawal("switchover", follower.resp, voter.resp)
+    dabbawal("switchover", follower.resp, voter.resp, "--timeout", "30s")
     says(once(voter, token, "INCR", "count"), PENDING)  # that held for one failover
     assert merge_status(voter)["awaited"] == b.name
 
@@ -270,7 +278,7 @@ def a_link_enables_features_without_the_failed_primary(a, follower, b):
     follower.await_lsn("applied_lsn", a.set("other", 1))
     deliver(a, b)
     follower.kill(), a.kill()
-    dabbawal("promote", follower.start().resp)
+    dabbawal("promote", follower.start().resp, "--timeout", "30s")
     dabbawal("erase", b.resp, "other")
     b.pipeline("INCR count", "HSET cart tea 1", "EXPIRE cart 9999")
     await_replies([follower], ["GET count", "HGET cart tea", "EXISTS other"], ["1", "1", 0])
@@ -289,7 +297,7 @@ def unlinking_does_not_let_a_retry_through(a, b):
 def new_tokens_work_after_the_link_back_is_removed(a, follower, b):
     start_pair(a, follower, b, "async")
     dabbawal("link", "remove", a.resp, b.name)
-    dabbawal("switchover", a.resp, follower.resp)
+    dabbawal("switchover", a.resp, follower.resp, "--timeout", "30s")
     await_("a new token to work", lambda: once(follower, own_token(), "INCR", "count") == 101)
     follower.restart()
     await_("a new token to work", lambda: once(follower, own_token(), "INCR", "count") == 102)

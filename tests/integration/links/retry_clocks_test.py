@@ -12,13 +12,24 @@ from retried import PENDING, UNKNOWN, kill_followers, lose_a_write, once, own_to
 from scenes import play, says
 
 
+def await_correction(node, count):
+    """Waits until a new token works, which needs the node's next upkeep, 10 seconds after the last.
+
+    The steps are small, because the pause after an upkeep is at least 50 times its duration."""
+    def works():
+        clock.skip(0.2)
+        return once(node, own_token(), "INCR", "count") == count
+
+    await_("a new token to work", works)
+
+
 def a_slow_clock_of_the_new_primary_does_not_make_a_token_seem_new(a, follower, b):
     start_pair(a, follower, b, "async")
     follower.stop().env = faked_clock(FAKETIME="-10m")
     follower.start().await_lsn("applied_lsn", a.set("other", 1))
     token = own_token()
     b.stop()
-    dabbawal("switchover", a.resp, follower.resp)
+    dabbawal("switchover", a.resp, follower.resp, "--timeout", "30s")
     says(once(follower, token, "INCR", "count"), PENDING)
     await_("a new token to work", lambda: once(follower, own_token(), "INCR", "count") == 101)
 
@@ -27,9 +38,15 @@ def a_restore_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
     restore, retry = lose_a_write(a, b, own_token)
     b.stop()
     a.env = faked_clock(FAKETIME="-10m")
-    router = Router(processes, restore()).start("--timeout", "1s")
+    router = Router(processes, restore())
     says(a.ask(*retry), PENDING)
-    says(router.ask(*retry), PENDING)
+    with clock.controlled(), router.start("--timeout", "1s").connect() as client, clock.stopped():
+        errors = a.redis.info("stats")["total_error_replies"]
+        client.send(retry)
+        await_("the refusal", lambda: a.redis.info("stats")["total_error_replies"] > errors)
+        await_("the router to read it and hang up", lambda: a.redis.info("clients")["connected_clients"] == 2)  # its probe, and this client
+        clock.skip(1)
+        says(client.raw().decode(), PENDING)
     assert router.restart("--timeout", "50s").call("INCR", "count") == 101
     assert once(a, a.call("DW.TOKEN"), "INCR", "count") == 102
     b.start()
@@ -121,7 +138,7 @@ def the_next_primary_knows_of_a_fast_client(a, follower, b):
     follower.start()
     a.await_followers(1)
     b.stop()
-    dabbawal("switchover", a.resp, follower.resp)
+    dabbawal("switchover", a.resp, follower.resp, "--timeout", "30s")
     says(once(follower, token := own_token(1200), "INCR", "count"), PENDING)
     b.start()
     assert settled(follower, "DW.ONCE", token, "INCR", "count") == 104
@@ -136,6 +153,7 @@ def a_fast_client_of_another_cluster_does_not_count_as_known(a, follower, b):
     says(once(a, own_token(600), "INCR", "count"), "dated in the future", "must survive a failover")
 
 
+@clock.controlled()
 def a_token_from_a_clock_that_was_far_ahead_does_not_prolong_a_later_refusal(a, b):
     link(a, b)
     restore = back_up(a)
@@ -147,7 +165,7 @@ def a_token_from_a_clock_that_was_far_ahead_does_not_prolong_a_later_refusal(a, 
     a.call("INCR", "count")
     deliver(a, b)
     await_recovery(restore())
-    await_("a new token to work", lambda: once(a, own_token(), "INCR", "count") == 3)
+    await_correction(a, 3)
 
 
 def restore_after_a_fast_client(a, hub, b, *command):
@@ -179,11 +197,13 @@ def a_restore_does_not_repeat_the_large_write_of_a_fast_client(a, hub, b):
     restore_after_a_fast_client(a, hub, b, "MSET", "count", 70, *(word for i in range(20000) for word in (f"key:{i}", i)))
 
 
+@clock.controlled()
 def a_new_token_does_not_wait_after_an_automatic_failover(a, follower, b, voter, processes):
     start_pair(a, follower, b, "async", voter, flags=Etcd(processes).start().node_flags())
     await_failover_ready(a, follower, voter)
     b.stop(), a.kill()
     new = await_primary((follower, voter))
+    clock.skip(5)  # the offset that linked clusters allow between their clocks
     await_("a new token to work", lambda: once(new, own_token(), "INCR", "count") == 101)
 
 
@@ -199,11 +219,11 @@ def a_promotion_on_a_slow_clock_does_not_make_a_token_seem_new(a, follower, b, v
     deliver(a, b)
     follower.env = voter.env = faked_clock(FAKETIME="-10m")
     a.kill(), b.stop(), voter.start()
-    dabbawal("promote", follower.start().resp)
+    dabbawal("promote", follower.start().resp, "--timeout", "30s")
     says(follower.ask(*retry), PENDING)
     dabbawal("follow", voter.resp, follower.peer)
     follower.await_followers(1)
-    dabbawal("switchover", follower.resp, voter.resp)
+    dabbawal("switchover", follower.resp, voter.resp, "--timeout", "30s")
     says(voter.ask(*retry), PENDING)
     voter.stop().env = None
     says(voter.start().ask(*retry), PENDING)
@@ -222,19 +242,21 @@ def restore_beside_a_fast_clock(a, b):
     return retry
 
 
+@clock.controlled()
 def tokens_work_again_once_a_fast_clock_of_another_cluster_is_corrected(a, b):
     retry = restore_beside_a_fast_clock(a, b)
     b.start()
-    await_("a new token to work", lambda: once(a, own_token(), "INCR", "count") == 72)
+    await_correction(a, 72)
     says(a.ask(*retry), UNKNOWN)
     b.stop()
     assert once(a.restart(), own_token(), "INCR", "count") == 73
 
 
+@clock.controlled()
 def tokens_work_again_once_a_cluster_with_a_fast_clock_is_forgotten(a, b):
     retry = restore_beside_a_fast_clock(a, b)
     dabbawal("merge", "forget", a.resp, b.name, "--force")
-    await_("a new token to work", lambda: once(a, own_token(), "INCR", "count") == 72)
+    await_correction(a, 72)
     says(a.ask(*retry), UNKNOWN)
 
 

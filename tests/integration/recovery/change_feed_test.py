@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import await_failover_ready, dabbawal
 from processes import PATIENCE_S, await_
 from scenes import SOURCE, play, says
@@ -166,7 +167,7 @@ def a_reader_rebuilds_the_data_after_kills_a_failover_and_a_gap(n1, n2):
     # The reader was given only n1. It has to find n2, also for its acknowledgements.
     await_("no lag", lambda: consumer(n1)["lag_commits"] == 0)
     n1.kill()
-    dabbawal("promote", n2.resp, "--force")
+    dabbawal("promote", n2.resp, "--force", "--timeout", "30s")
     write_all_types(n2, 5)
     n2.redis.set("brief", 1, px=1)
     await_("the expiry", lambda: n2.redis.info("stats")["expired_keys"])
@@ -223,16 +224,17 @@ def a_consumer_acknowledges_only_what_was_written(node):
     says(dabbawal("consumer", "list", node.resp), "no consumers")
 
 
+@clock.controlled()
 def a_snapshot_has_the_expired_keys_that_later_commits_may_renew(n1, n2):
-    """If the primary is so slow that it deletes the key before it is killed, the log and the snapshot still agree."""
     start_pair(n1, n2, "async")
     start = lines(n1.resp, "--snapshot")[-1]["position"]
-    n2.await_lsn("applied_lsn", n1.set("session", 1, "PX", 300))
+    n2.await_lsn("applied_lsn", n1.set("session", 1, "EX", 60))
     n1.kill()
+    clock.skip(60)
     await_("the expiry", lambda: not n2.redis.exists("session"))
     snapshot = lines(n2.resp, "--snapshot")
     logged = [c["action"] for c in lines(n2.resp, "--from", start) if "key" in c and c["lsn"] <= snapshot[-1]["lsn"]]
-    assert [c["key"] for c in snapshot if "key" in c] == (["session"] if logged == ["put"] else []), (logged, snapshot)
+    assert logged == ["put"] and [c["key"] for c in snapshot if "key" in c] == ["session"], (logged, snapshot)
 
 
 def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
@@ -274,7 +276,7 @@ def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
     await_table(n1)
     n1.kill()
     n2.start()
-    dabbawal("promote", n2.resp, "--force")
+    dabbawal("promote", n2.resp, "--force", "--timeout", "30s")
     n2.set("new", 1)
     line, message = dabbawal("feed", n2.resp, "--from", position, code=1).splitlines()
     dropped = json.loads(line)

@@ -11,6 +11,7 @@ import sys
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import dabbawal
 from processes import await_
 from scenes import play, refusal, says, skip
@@ -90,15 +91,21 @@ def it_acknowledges_is_well_and_gets_no_readers(p, f, other):
         assert [r[r.index(b"port") + 1] for r in replicas] == [str(other.resp).encode()], replicas
 
 
+@clock.controlled()
 def it_does_not_go_looking_for_a_primary(p, relay, f):
     """Who takes itself for lost asks its peers, and leaves its relay for the primary."""
-    quick = ("--heartbeat", "50", "--peer-timeout", "4s")
+    quick = ("--heartbeat", "50", "--peer-timeout", "60s")
     p.start(*quick)
     follow(relay, p, *quick)
     follow(f, relay, *HOUR, *quick, "--peers", f"{p.peer},{relay.peer}")
     await_("its data is confirmed", lambda: f.status()["staleness_ms"] is not None)
-    f.await_lsn("commit_lsn", p.set("k", "v"))
-    await_("its data is older than two time-outs", lambda: (age := f.status()["staleness_ms"]) is None or age > 8000)
+    for _ in range(8):  # each connection is used in both directions between the steps, so none times out
+        lsn = p.set("k", "v")
+        f.await_lsn("commit_lsn", lsn)
+        for source in p, relay:
+            source.await_status("the acknowledgement", lambda status, lsn=lsn: status["followers"][0]["durable_lsn"] >= lsn)
+        clock.skip(20)
+    await_("its data is older than two time-outs", lambda: (age := f.status()["staleness_ms"]) is None or age > 120000)
     assert "the primary of epoch" not in f.log()
 
 
@@ -134,7 +141,7 @@ def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
     assert f.redis.dbsize() == mistake
     records, lsn, checksum = dabbawal("checksum", p.resp).split()
     p.kill()
-    dabbawal("promote", f.resp, "--force")
+    dabbawal("promote", f.resp, "--force", "--timeout", "30s")
     await_("all that the primary had, and the probe write", lambda: dabbawal("checksum", f.resp).split() == [records, str(int(lsn) + 1), checksum])
 
 

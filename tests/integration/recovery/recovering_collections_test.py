@@ -78,7 +78,7 @@ def diverge(a, b, lost):
     then = contents(a.redis)
     a.kill()
     b.start()
-    dabbawal("promote", b.resp)
+    dabbawal("promote", b.resp, "--timeout", "30s")
     b.set("string", "v")
     a.start()
     dabbawal("rejoin", a.resp, "--primary", b.listen)

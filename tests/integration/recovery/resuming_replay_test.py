@@ -123,7 +123,7 @@ def lose_a_replay(old, new):
     old.stop()
     dabbawal("diverged", "replay", first, "--to", new.resp)
     new.stop()
-    dabbawal("promote", old.start().resp, "--force")
+    dabbawal("promote", old.start().resp, "--force", "--timeout", "30s")
     new.start(*peers(old, new), "--primary", old.listen, "--auto-rejoin")
     old.set("rejoined", 2)
     await_("the rejoin", lambda: new.ask("GET", "rejoined") == "2")

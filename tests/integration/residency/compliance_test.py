@@ -46,7 +46,8 @@ def the_suggested_commands_fix_a_new_cluster(n1, n2):
     n1.set("a", 1)
     first = report(n2.resp)
     assert first["complete"] and first["code"] == 6 and len(first["nodes"]) == 2 and len(first["copies"]) == 3, first
-    says(dabbawal("doctor", "--compliance", n1.resp, code=6), "It is not a certification", "node n2: no confirmed region", "n1: off",
+    says(dabbawal("doctor", "--timeout", "20s", "--compliance", n1.resp, code=6),
+         "It is not a certification", "node n2: no confirmed region", "n1: off",
          "clients need NO LOGIN", "n2: intact", "restore test: none recorded", "Open erasures\n  none", "Give it with --keep")
     assert paste(findings("no-tls", n1.resp)[0]["commands"][0]).returncode == 0
     assert paste(findings("no-master-key", n1.resp)[0]["commands"][0]).returncode == 0
@@ -153,7 +154,7 @@ def a_cascaded_copy_and_a_changed_audit_log_are_found(n1, n2, n3):
     assert broken["level"] == "critical" and paste(broken["commands"][0]).returncode == 4
     for words in ("--restart", "n1"), ("--max-key-age", "soon"), ("--keep", "soon"):
         dabbawal("doctor", "--compliance", n1.resp, *words, code=2)
-    says(dabbawal("doctor", "--compliance", n3.resp, code=1), "Residency rules\n  not checked", "Open erasures\n  not checked")
+    says(dabbawal("doctor", "--timeout", "20s", "--compliance", n3.resp, code=1), "Residency rules\n  not checked", "Open erasures\n  not checked")
 
 
 play(the_suggested_commands_fix_a_new_cluster, the_suggested_commands_fix_residency_violations, a_cascaded_copy_and_a_changed_audit_log_are_found)

@@ -36,7 +36,8 @@ def plain_backups_are_found(n1, n2):
     succeeds("keys", "enable", n1.resp)
     n1.await_archived(n1.set("customer", "encrypted"))
     assert (plain := found("plain-backups", n1)) == [f"The archive {url} has unencrypted base backups and log of cluster {old}."], plain
-    says(dabbawal("doctor", "--compliance", n1.resp, code=6), "base backups are not encrypted", "the archived log has unencrypted data")
+    says(dabbawal("doctor", "--timeout", "20s", "--compliance", n1.resp, code=6),
+         "base backups are not encrypted", "the archived log has unencrypted data")
     n1.stop()
 
     dabbawal("restore", url, n2.dir, *key)
@@ -58,7 +59,7 @@ def plain_diverged_writes_are_found(n1, n2):
     n1.set("lost", "plain")
     n1.stop()
     n2.start("--node-id", 2, "--primary", *free_ports(1), *key)  # nothing listens there
-    dabbawal("promote", n2.resp, "--force")
+    dabbawal("promote", n2.resp, "--force", "--timeout", "30s")
     n1.start("--node-id", 1, "--primary", n2.listen, "--auto-rejoin", *key).await_lsn("applied_lsn", n2.set("b", 1))
     assert sorted(node["encryption"]["plain_diverged_files"] for node in report(n1, n2)["nodes"]) == [0, 1]
 

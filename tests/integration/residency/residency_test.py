@@ -121,7 +121,7 @@ def only_an_operator_gives_a_member_its_region(n1, n2, n3):
     succeeds("member", "set", n1.resp, n3.peer, "confirmed-region=eu")
     n3.await_lsn("applied_lsn", lsn)
     await_("its vote", lambda: n1.status()["membership"]["voters"] == 3)
-    succeeds("switchover", n1.resp, n2.resp)
+    succeeds("switchover", n1.resp, n2.resp, "--timeout", "30s")
     assert n2.status()["residency"]["rules"] == 1 and all(c["permitted"] and c["source"] == "membership" for c in copies(n2).values())
 
 
@@ -136,7 +136,7 @@ def force_does_not_promote_a_node_in_another_region(n1, n2):
     says(dabbawal("promote", n2.resp, "--force", code=1), "not even by force", FORBIDDEN)
     n2.stop()
     start_in(n2, "ch", follows=n1)
-    dabbawal("promote", n2.resp, "--force")
+    dabbawal("promote", n2.resp, "--force", "--timeout", "30s")
 
 
 def feeds_exports_dumps_and_conflicts_need_a_permitted_client(n1):
