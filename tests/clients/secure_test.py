@@ -5,6 +5,7 @@ usage: secure_test.py SOURCE_DIR BUILD_DIR
 """
 # test: npm
 
+import contextlib
 import json
 import os
 import pty
@@ -13,6 +14,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Etcd, Node, attempt, execute, start_cluster, tls_context
 from processes import HOST, PATIENCE_S, Processes, await_
 from scenes import BUILD, SOURCE, has_npm_packages, says
@@ -211,18 +213,16 @@ def a_stopping_primary_hands_over(primary, follower):
     says(follower.cli("DW.PROMOTE", "FORCE", holder="certs/node-n1"), "NOPERM")
     said = primary.cli("DW.PROMOTE", "HANDOVER", "TIMEOUT", 1000, holder="certs/node-n2")  # it is primary already
     assert "NOAUTH" not in said and "NOPERM" not in said, said
-    primary.stop()
-    assert not os.path.exists(f"{primary.dir}/admin.sock")
-    log = primary.log()  # on a busy machine the time for it may be over, but it must not be turned away
-    failures = [line for line in log.splitlines() if "has not taken over" in line]
-    assert not any(word in line for line in failures for word in ("NOAUTH", "NOPERM", "wants TLS", "requires TLS", "certificate")), failures
-    print("handover:", "has taken over" in log)
+    with clock.slowed(10):  # the primary has three seconds for the handover
+        primary.process.terminate()
+        primary.await_log("taken over as primary")
+    assert primary.wait() == 0 and not os.path.exists(f"{primary.dir}/admin.sock")
+    says(primary.log(), "has taken over as primary")
     await_("the next primary", lambda: "status 200" in follower.curl("/primary"))
 
 
 def main():
-    with Processes("secure") as p:
-        os.chdir(p.dir)
+    with Processes("secure") as p, contextlib.chdir(p.dir), clock.controlled():
         make_certificates()
         primary, follower = Reached(p, "n1"), Reached(p, "n2")
         for node in primary, follower:

@@ -149,7 +149,7 @@ def beside_redis(processes):
 
 
 def start_node(processes, name, follows=None, programs=None):
-    return Node(processes, name, follows, programs=programs).start(f"--max-clients={args.connections + 100}")
+    return Node(processes, name, follows, programs=programs).start(f"--max-clients={args.connections + 100}", "--login-timeout=60s")
 
 
 def ask_as(node, user, password, *words):
@@ -243,7 +243,7 @@ def over_a_failover(processes):
     await_("users at the follower", lambda: b"app%d" % (args.users - 1) in ask_as(second, "root", "root's password", "ACL", "USERS"))
     first.kill()
     expect("a stranger at the follower", ask_as(second, None, None, "DW.PROMOTE", "FORCE")[:7], b"-NOAUTH")
-    tool("promote", second.address, "--force")
+    tool("promote", second.address, "--force", "--timeout", "60000")
     crowd(second.resp)
     expect("after the failover", tool("user", "list", second.address), users)
 

@@ -5,7 +5,7 @@ import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from nodes import Node, Router, dabbawal, kill_and_promote, peers
+from nodes import Node, Router, dabbawal, kill_and_promote, patiently, peers
 from processes import HOST, free_ports
 
 REQUESTS, REPLIES = "requests", "replies"
@@ -94,7 +94,7 @@ class Cluster:
 
     def switch_over(self):
         new = self.nodes[(self.nodes.index(self.primary) + 1) % len(self.nodes)]
-        dabbawal("switchover", self.primary.address, new.address)
+        dabbawal("switchover", self.primary.address, new.address, *patiently(new))
         self.primary = new
         self.await_routers()
 

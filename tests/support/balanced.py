@@ -1,10 +1,11 @@
 """Three nodes with etcd, behind HAProxy with docs/examples/haproxy.cfg."""
 
+import csv
 import os
 import shutil
 import sys
 
-from nodes import Etcd, Node, run, start_cluster
+from nodes import Client, Etcd, Node, run, start_cluster
 from processes import HOST, Processes, free_ports
 
 
@@ -35,7 +36,19 @@ class Balanced(Processes):
         program = shutil.which("haproxy", path=os.environ["PATH"] + ":/usr/sbin") or sys.exit("no haproxy: ./dw setup full")
         checked = run(program, "-c", "-f", path)
         assert "WARNING" not in checked, checked
-        self.run("haproxy", program, "-db", "-f", path)
+        with open(f"{self.dir}/stats.cfg", "w") as f:
+            f.write(f"global\n  stats socket {self.dir}/stats.sock level admin\n")
+        self.run("haproxy", program, "-db", "-f", f.name, "-f", path)
+
+    def tell_haproxy(self, command):
+        with Client(f"{self.dir}/stats.sock") as stats:
+            stats.socket.sendall(f"{command}\n".encode())
+            return stats.file.read().decode()
+
+    def counted(self, *columns):
+        """Returns the sum of these counters over HAProxy's backends."""
+        rows = csv.DictReader(self.tell_haproxy("show stat").splitlines())
+        return sum(int(row[column]) for row in rows if row["svname"] == "BACKEND" for column in columns)
 
     def start(self):
         """All but HAProxy."""

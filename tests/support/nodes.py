@@ -531,11 +531,19 @@ def await_settled(nodes):
     return await_("the cluster to settle", settled)
 
 
+def patiently(node):
+    """Returns the flags that let a switchover or a promotion in the node's scene wait for slow peers.
+
+    There are none while a node is frozen, because the wait for a frozen peer uses up half of the timeout."""
+    frozen = any(other.is_running() and other.is_frozen() for other in node.processes.nodes)
+    return () if frozen else ("--timeout", str(PATIENCE_S * 1000))
+
+
 def kill_and_promote(old, *followers, force=False):
     """Returns the new primary. It must have the longest log, and the logs can still grow just after the kill."""
     def promote():
         new = max(followers, key=lambda node: node.status()["written_lsn"])
-        done = tool("promote", new.resp, *["--force"] * force)
+        done = tool("promote", new.resp, *["--force"] * force, *patiently(new))
         assert done.returncode == 0 or ("STALE" in done.stderr and "than this node" in done.stderr), done
         return done.returncode == 0 and new
 

@@ -13,23 +13,31 @@ import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from balanced import Balanced
-from nodes import Client, attempt, await_primary, await_settled
+from nodes import Client, await_primary, await_settled
 from processes import await_
 from scenes import SOURCE
-
-ATTEMPT_S = 2.5  # HAProxy's own retries at a dead node would take three seconds
 
 
 class Test(Balanced):
     def ask(self, port, words):
-        """Returns the reply on a new connection, or None. Only the way to a node is timed, because a write may wait for the disk."""
-        start = time.monotonic()
+        """Returns the reply on a new connection, or None."""
         with contextlib.suppress(OSError), Client(port) as client:
-            attempt(client.call, "PING")
-            took = time.monotonic() - start
-            assert took < ATTEMPT_S, f"{words}: a client was held for {took:.1f} s"
             return client.ask(*words.split())
         return None
+
+    def reach_dead_node(self, node):
+        """Holds HAProxy in the state before its check has failed. Its retries would delay a client by three seconds."""
+        server, errors = f"primary/db{node.name[1:]}", self.counted("econ", "wretr", "wredis")
+        self.tell_haproxy(f"disable health {server}")
+
+        def has_failed():
+            self.tell_haproxy(f"set server {server} health up")
+            self.ask(self.writes, "PING")  # the connections go to this node and to the primary in turn
+            return self.counted("econ", "wretr", "wredis") > errors
+
+        await_("a connection to the dead node", has_failed)
+        assert self.counted("wretr", "wredis") == 0, "HAProxy has held a client while it tried a dead node again"
+        self.tell_haproxy(f"enable health {server}")
 
     def change(self, sig):
         old = await_settled(self.nodes)
@@ -39,6 +47,7 @@ class Test(Balanced):
                lambda: self.ask(self.writes, f"SET k {sig}") == "OK" and await_primary(self.nodes) is not old)
         print(f"{signal.Signals(sig).name}: written again by the next primary after {time.monotonic() - start:.2f} s")
         old.wait()
+        self.reach_dead_node(old)
         old.start()
 
     def play(self):

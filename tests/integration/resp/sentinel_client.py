@@ -11,9 +11,9 @@ from redis.sentinel import Sentinel
 
 ports = [int(p) for p in sys.argv[1:]]
 nodes = [("127.0.0.1", p) for p in ports]
-sentinel = Sentinel(nodes, socket_timeout=5, min_other_sentinels=1)
-writer = sentinel.master_for("dabbawal", socket_timeout=5)
-news = redis.Redis(port=ports[2], socket_timeout=20).pubsub()
+sentinel = Sentinel(nodes, socket_timeout=30, min_other_sentinels=1)
+writer = sentinel.master_for("dabbawal", socket_timeout=30)
+news = redis.Redis(port=ports[2], socket_timeout=30).pubsub()
 written = 0
 
 
@@ -81,7 +81,7 @@ expect_primary(ports[0])
 expect_replicas(ports[1:])
 for _ in range(100):
     write()
-reader = sentinel.slave_for("dabbawal", socket_timeout=5)
+reader = sentinel.slave_for("dabbawal", socket_timeout=30)
 assert reader.execute_command("ROLE")[0] == b"slave"
 
 step("promote the second")  # the first one lives, fenced, and becomes its follower

@@ -6,26 +6,37 @@ import socket
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Router
-from processes import await_, eventually
-from routed import Raw, new_cluster
+from processes import await_
+from routed import Raw, make_lag, new_cluster
 from scenes import play
 
 COUNT = 1000
 
 
+def overload(primary, follower):
+    """Checks that a write is refused once it has waited past its timeout."""
+    make_lag(primary, follower)
+    with clock.slowed(400):  # the turn of the next write comes 25 ms after this one
+        primary.pipeline("DW.MODE ASYNC", "SET admitted 1")
+        hasty = Raw(primary).send("DW.MODE ASYNC TIMEOUT 1").expect("+OK").send("SET hasty 1")
+        await_("the write to wait", lambda: "dw_overloaded:1" in primary.call("INFO", "replication"))
+        clock.skip(0.005)
+        hasty.expect("-OVERLOADED")
+
+
+@clock.controlled()
 def pipelines_wait_for_a_lagging_follower(processes):
     primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=10m", "--overload-target=100ms")
     router = Router(processes, primary).start("--timeout=50s")
     router.call("SET", "first", 1)
     primary.call("DW.POLICY", "SET", "PREFIX", "pay:", "priority=critical")
     importers = [server.connect() for server in (primary, router)]
-    hasty, payer, patient = (primary.connect() for _ in range(3))
+    payer, patient = primary.connect(), primary.connect()
     for client in (*importers, payer, patient):
         client.call("DW.MODE", "ASYNC")
-    hasty.call("DW.MODE", "ASYNC", "TIMEOUT", 1)
-    follower.freeze()
-    eventually("a write that waits past its timeout", lambda: hasty.ask("SET", "hasty", 1), lambda text: text.startswith("OVERLOADED"))
+    overload(primary, follower)
     for i, client in enumerate(importers):
         client.send(*(("SET", f"import{i}:{k}", 1) for k in range(COUNT)))
     await_("the imports to begin", lambda: primary.call("EXISTS", "import0:0", "import1:0") == 2)
@@ -37,6 +48,7 @@ def pipelines_wait_for_a_lagging_follower(processes):
         assert [client.reply() for _ in range(COUNT)] == ["OK"] * COUNT
 
 
+@clock.controlled()
 def a_closed_client_takes_nothing_after_a_delay(processes):
     primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=10m", "--overload-target=100ms")
     primary.call("DW.POLICY", "SET", "PREFIX", "jobs", "priority=critical")
@@ -45,7 +57,6 @@ def a_closed_client_takes_nothing_after_a_delay(processes):
     assert Raw(primary).send(once).reply() == ["done", "first"]
     pops = (["BLPOP jobs 0"], ["SET x 1", "BLPOP jobs 0"], [once])
     clients = [Raw(primary).send("DW.MODE ASYNC", "DW.BULK").expect("+OK", "+OK") for _ in pops]
-    hasty = Raw(primary).send("DW.MODE ASYNC TIMEOUT 1").expect("+OK")
 
     def send_until_logged(*commands):
         def log_end():
@@ -56,9 +67,8 @@ def a_closed_client_takes_nothing_after_a_delay(processes):
         await_("the write to be logged", lambda: log_end() != before)
         return client
 
-    follower.freeze()
+    overload(primary, follower)
     holder = send_until_logged("DW.BULK", "SET held 1")  # overload admits a bulk write only while no other is in flight
-    eventually("overload", lambda: hasty.ask("SET", "hasty", 1), lambda text: text.startswith("OVERLOADED"))
     for c, commands in zip(clients, pops, strict=True):
         c.send("PING", *commands).expect("+PONG").socket.shutdown(socket.SHUT_WR)
     producer = send_until_logged("RPUSH jobs a b")

@@ -15,17 +15,13 @@ import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Etcd, Router, await_primary, await_settled, run, start_cluster, tool
+from nodes import Etcd, Router, await_primary, await_settled, run, start_cluster
 from processes import PATIENCE_S, await_
+from routed import switch_over
 from scenes import BUILD, has_npm_packages, play
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 FAULTS = int(os.environ.get("FAULTS", "4"))
-
-
-def switch_over(nodes, old, new):
-    """On a busy machine, a switchover may time out, or finish after it has timed out."""
-    await_("the switchover", lambda: tool("switchover", old.address, new.address) and await_primary(nodes) is not old)
 
 
 def client_commands():
@@ -63,7 +59,7 @@ def no_fault_reaches_the_clients(n1, n2, n3, processes):
         follower = choice.choice([n for n in nodes if n is not primary])
         await_progress()
         if fault % 5 in (0, 4):
-            switch_over(nodes, primary, follower)
+            switch_over(primary, follower)
         else:
             victim = (follower if fault % 5 == 3 else primary).kill()
             if fault % 5 == 1:

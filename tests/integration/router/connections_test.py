@@ -10,9 +10,10 @@ import signal
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Router, attempt, dabbawal
+import clock
+from nodes import Router
 from processes import await_
-from routed import Raw, new_cluster
+from routed import Raw, new_cluster, switch_over
 from scenes import PASSWORD, add_user, play
 
 TOO_LARGE = b"x" * ((64 << 20) + 1)
@@ -101,11 +102,16 @@ def a_name_set_in_a_transaction_is_kept(processes):
     assert client.call("CLIENT", "GETNAME") == "web"
 
 
+@clock.controlled()
 def a_cache_is_not_left_without_invalidations(processes):
     node = new_cluster(processes, 1)[0]
-    router = Router(processes, node).start("--timeout=1s")
-    client = await_("tracking to begin", lambda: attempt(lambda: (c := Raw(router)).pipeline("HELLO 3", "CLIENT TRACKING ON") and c))
+    router = Router(processes, node).start("--timeout=50s")
+    client = Raw(router)
+    client.pipeline("HELLO 3", "CLIENT TRACKING ON")
     node.kill()
+    await_("the router to miss the primary", lambda: not router.ok("/readyz"))
+    clock.skip(51)
+    client.socket.settimeout(30)  # the router's timeout cannot pass in real time meanwhile
     expect_closed(client)
 
 
@@ -145,7 +151,7 @@ def sessions_can_be_ended_after_a_switchover(processes):
 
     killed = [session("killed", *commands) for commands in (["SET k 1"], ["GET k"], ["MULTI", "INCR n"], ["WATCH k"], ["SUBSCRIBE news"])]
     revoked = [[session(user, command) for command in ("GET k", "SET k 1", "SUBSCRIBE news")] for user in ("disabled", "deleted")]
-    dabbawal("switchover", old.address, new.address, "--user=root", "--password-file=password")
+    switch_over(old, new, "--user=root", "--password-file=password")
     router.await_primary(new)
     await_("the new primary to list every session", lambda: router.call("CLIENT", "LIST").count("name=session") == 11)
     assert router.call("CLIENT", "KILL", "USER", "killed") == len(killed)

@@ -12,9 +12,10 @@ import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Node, Router, dabbawal, kill_and_promote, peers, tool
-from processes import await_
-from routed import Raw, Relay, new_cluster, switch_over
+import clock
+from nodes import Node, Router, kill_and_promote, peers, tool
+from processes import PATIENCE_S, await_
+from routed import Raw, Relay, new_cluster, promote_by_force, switch_over
 from scenes import PASSWORD, add_user, has_lua, play
 
 EVENTS, SETS = "--notify-keyspace-events=E$", "__keyevent@0__:set"
@@ -119,6 +120,32 @@ def expect_closed(router, *subscribers):
     await_("the close to be counted", lambda: router.status()["subscriber_closes"] == len(subscribers))
 
 
+def promote_past_a_frozen_peer(node):
+    """Skips the wait for that peer, which takes almost half of the timeout."""
+    command = node.processes.run("promote", "dabbawal", "promote", node.address, "--force", "--timeout", 30000)
+    node.await_log("starting promotion")
+    clock.skip(15)
+    assert command.wait(PATIENCE_S) == 0
+
+
+def time_out_the_first_of_two(nodes, router, first, second):
+    """The primary logs both writes. Only the first one times out, and the router repeats it."""
+    writer = Raw(router)
+    writer.call("SET", "n", 0)
+    nodes[1].freeze()
+    with clock.slowed():
+        retries = router.status()["retries"]
+        for commands, timeout in ((first, "1s"), (second, "1h")):
+            nodes[0].call("CONFIG", "SET", "ack-timeout", timeout)
+            end = nodes[0].status()["durable_lsn"]
+            writer.send(*commands)
+            nodes[0].await_lsn("durable_lsn", end + 1)
+        clock.skip(1)
+    await_("the first write to time out", lambda: router.status()["retries"] > retries)
+    nodes[1].thaw()
+    return writer
+
+
 def a_broken_connection_closes_its_subscriber(processes):
     *_, router = relayed_cluster(processes, 1, kind=ResettingRelay)
     expect_closed(router, subscribe(router, "news").send("PING break"))
@@ -150,12 +177,13 @@ def a_router_that_trusts_no_end_closes_subscribers_after_a_crash(processes):
     expect_closed(router, subscriber)
 
 
+@clock.controlled()
 def a_replaced_primary_that_hangs_closes_all_subscribers(processes):
     nodes = new_cluster(processes, 3, EVENTS, *SYNC)
     router = start_router(processes, nodes[0], nodes, "--read-timeout=1s")
     subscriber, events = subscribe(router, "news"), subscribe(router, SETS, *nodes)
     nodes[0].freeze()
-    dabbawal("promote", nodes[1].address, "--force")
+    promote_past_a_frozen_peer(nodes[1])
     nodes[1].call("PUBLISH", "news", "after a possible gap")
     nodes[1].call("SET", "a", 1)
     expect_closed(router, subscriber, events)
@@ -193,48 +221,36 @@ def a_crash_during_a_script_closes_the_subscribers_of_its_channel(processes):
     expect(other)
 
 
+@clock.controlled()
 def a_commit_in_doubt_closes_the_subscribers_of_its_messages(processes):
     nodes, router = cluster(processes, 2, *SYNC)
     subscriber = subscribe(router, "news")
+    router.call("SET", "n", 0)  # this waits for the records that a new cluster logs
     nodes[0].call("CONFIG", "SET", "ack-timeout", "10ms")
     nodes[1].freeze()
-    Raw(nodes[0]).send("MULTI", "INCR n", "PUBLISH news a", "EXEC").skip_to("-INDOUBT")
+    writer = Raw(nodes[0])
+    clock.time_out_once_logged(nodes[0], writer, "MULTI", "INCR n", "PUBLISH news a", "EXEC", timeout_s=0.1)
+    writer.skip_to("-INDOUBT")
     expect_closed(router, subscriber)
 
 
+@clock.controlled()
 def a_transaction_does_not_overtake_the_repeat_of_one_in_doubt(processes):
     nodes, router = cluster(processes, 2, *SYNC)
-    subscriber, writer = subscribe(router, "news"), Raw(router)
-    writer.call("SET", "n", 0)
-    nodes[1].freeze()
-    for text, timeout in (("a", "1s"), ("b", "1h")):
-        nodes[0].call("CONFIG", "SET", "ack-timeout", timeout)
-        end = nodes[0].status()["durable_lsn"]
-        writer.send("MULTI", "INCR n", f"PUBLISH news {text}", "EXEC", f"PUBLISH news {text.upper()}")
-        await_("the write or a repeat", lambda end=end: nodes[0].status()["durable_lsn"] > end or router.status()["retries"])
-    await_("the first one to time out", lambda: router.status()["retries"])
-    nodes[1].thaw()
-    expect(subscriber, *"aAbB")
+    subscriber = subscribe(router, "news")
+    writes = [("MULTI", "INCR n", f"PUBLISH news {text}", "EXEC", f"PUBLISH news {text.upper()}") for text in "ab"]
+    with time_out_the_first_of_two(nodes, router, *writes):
+        expect(subscriber, *"aAbB")
 
 
+@clock.controlled()
 def a_script_that_overtakes_a_repeat_closes_the_subscribers_of_its_channel(processes):
     if not has_lua():
         return
     nodes, router = cluster(processes, 2, *SYNC)
-    subscriber, writer = subscribe(router, "news"), Raw(router)
+    subscriber = subscribe(router, "news")
     script = "EVAL", "redis.call('INCR', 'n') return redis.call('PUBLISH', 'news', 'b')", 0
-    writer.call("SET", "n", 0)
-    nodes[1].freeze()
-    for commands, timeout in ((("MULTI", "INCR n", "PUBLISH news a", "EXEC"), "1s"), ((script,), "1h")):
-        nodes[0].call("CONFIG", "SET", "ack-timeout", timeout)
-        end = nodes[0].status()["durable_lsn"]
-        writer.send(*commands)
-        await_("the write or a repeat", lambda end=end: nodes[0].status()["durable_lsn"] > end or router.status()["retries"])
-    await_("the transaction to time out", lambda: router.status()["retries"])
-    nodes[1].thaw()
-    if subscriber.file.peek(1):  # after a stall, the script may come too late to overtake
-        expect(subscriber, *"ab")
-    else:
+    with time_out_the_first_of_two(nodes, router, ("MULTI", "INCR n", "PUBLISH news a", "EXEC"), [script]):
         expect_closed(router, subscriber)
 
 
@@ -364,7 +380,7 @@ def the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event(process
     nodes[0].kill()
     nodes[1].start()
     await_("the subscriptions on that node", lambda: len(nodes[1].call("PUBSUB", "CHANNELS")) == 2)
-    dabbawal("promote", nodes[1].address, "--force")
+    promote_by_force(nodes[1])
     writer.expect("+OK")
     expect_closed(router, dropped)
     writer.call("SET", "kept", 2)
@@ -387,7 +403,7 @@ def the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message(proc
     nodes[0].kill()
     nodes[1].start()
     await_("the subscriptions on that node", lambda: len(nodes[1].call("PUBSUB", "CHANNELS")) == 2)
-    dabbawal("promote", nodes[1].address, "--force")
+    promote_by_force(nodes[1])
     writer.expect(":")
     expect_closed(router, dropped)
     writer.call("EVAL", script, 0, "kept")
@@ -407,7 +423,7 @@ def the_repeat_of_a_dropped_transaction_publishes_once(processes):
     nodes[0].kill()
     nodes[1].start()
     await_("the subscription on that node", lambda: nodes[1].call("PUBSUB", "NUMSUB", "news")[1])
-    dabbawal("promote", nodes[1].address, "--force")
+    promote_by_force(nodes[1])
     assert writer.reply()[1] == 1
     writer.call("PUBLISH", "news", "end")
     expect(subscriber, "end")
@@ -449,14 +465,14 @@ def two_async_failovers_close_a_subscriber_of_dropped_events(processes):
     mute(relay, subscriber)
     nodes[1].await_lsn("applied_lsn", [nodes[0].set(key, 1) for key in keys][-1])
     nodes[0].kill()
-    dabbawal("promote", nodes[1].address, "--force")
+    promote_by_force(nodes[1])
     expect(subscriber, *keys, "mute")
     await_("the second epoch", lambda: nodes[3].status()["epoch"] == nodes[1].status()["epoch"])
     nodes[1].kill()
     nodes[2].start()
     await_("the subscription on that node", lambda: nodes[2].call("PUBSUB", "NUMSUB", SETS)[1])
     router.freeze()  # so that the event arrives before the news of the promotion
-    dabbawal("promote", nodes[2].address, "--force")
+    promote_by_force(nodes[2])
     for _ in range(2 * len(keys)):
         nodes[2].call("INCR", "unheard")
     nodes[2].set("k0", 1)
@@ -487,11 +503,12 @@ def a_stalled_first_listener_on_a_new_primary_closes_its_subscriber(processes):
     expect_closed(router, subscriber)
 
 
+@clock.controlled()
 def a_new_subscriber_gets_no_message_of_a_replaced_primary(processes):
     nodes, router = cluster(processes, 3)
     nodes[0].freeze()
     await_("the router to notice", lambda: router.node(nodes[0])["role"] == "down")
-    dabbawal("promote", nodes[1].address, "--force")
+    promote_past_a_frozen_peer(nodes[1])
     subscriber = subscribe(router, "news")
     for process in (router, *nodes[1:]):
         process.freeze()

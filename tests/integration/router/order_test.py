@@ -6,9 +6,9 @@ import pathlib
 import re
 import socket
 import sys
-import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Router, kill_and_promote
 from processes import await_
 from routed import Raw, new_cluster, relayed, switch_over
@@ -47,6 +47,7 @@ def a_repeated_read_sees_no_later_write(processes):
         node.ask("DEL", "other")
 
 
+@clock.controlled()
 def a_closed_client_is_served_as_by_a_node(processes):
     node, = new_cluster(processes, 1)
     router = Router(processes, node).start("--timeout=50s")
@@ -54,16 +55,12 @@ def a_closed_client_is_served_as_by_a_node(processes):
         Raw(router).send(f"RPUSH closed {i}", "GET k", f"RPUSH closed {i}").close()
     await_("the writes to run", lambda: node.ask("LLEN", "closed") == 40)
 
-    def runs_to_the_end(server):
-        """A node that stalls is an outage for the router, after which a closed client's pop takes nothing."""
-        node.ask("FLUSHALL")
-        c = half_close(Raw(server).send(*["INCR n"] * 3000, "RPUSH l a", "BLPOP l 0", "WAIT 5 0", "BLPOP l 0", "INCR n"))
-        rest, expected = c.skip_to(":3000").expect(":1").file.read(), b"*2\r\n$1\r\nl\r\n$1\r\na\r\n:0\r\n*-1\r\n"
-        assert expected.startswith(rest) and node.ask("LLEN", "l") == (not rest), rest
-        return rest == expected
-
     for server in (node, router):
-        await_("a pipeline without an outage", lambda server=server: runs_to_the_end(server))
+        with clock.slowed(60):  # a probe that times out is an outage, after which a closed client's pop takes nothing
+            server.call("FLUSHALL")
+            c = half_close(Raw(server).send(*["INCR n"] * 3000, "RPUSH l a", "BLPOP l 0", "WAIT 5 0", "BLPOP l 0", "INCR n"))
+            rest = c.skip_to(":3000").expect(":1").file.read()
+        assert rest == b"*2\r\n$1\r\nl\r\n$1\r\na\r\n:0\r\n*-1\r\n" and node.ask("LLEN", "l") == 0, rest
         assert node.ask("GET", "n") == "3000"
         half_close(Raw(server).send("CLIENT REPLY ON", "INCR n")).expect("+OK", ":3001").expect_end()
         c = Raw(server).send("BLPOP l 0")
@@ -201,19 +198,20 @@ def waiting_goes_on_at_a_new_primary(processes):
     writer.send("WAIT 1 0").expect("-UNAVAILABLE")
 
 
+@clock.controlled()
 def a_timeout_keeps_its_deadline(processes):
     """The deadlines pass while there is no primary. The commands must then end before a shorter one that starts later."""
     node, = new_cluster(processes, 1)
     router = Router(processes, node).start("--timeout=50s")
     node.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
-    commands = ("BLPOP l 6", "BZMPOP 6.0 1 z MIN", "XREAD BLOCK 6000 STREAMS s $", "XREADGROUP GROUP g c BLOCK 6000 STREAMS s >", "WAIT 1 6000")
+    commands = ("BLPOP l 25", "BZMPOP 25.0 1 z MIN", "XREAD BLOCK 25000 STREAMS s $", "XREADGROUP GROUP g c BLOCK 25000 STREAMS s >", "WAIT 1 25000")
     node.stop()
-    began = time.monotonic()
     clients = [Raw(router).send(command, "PING") for command in commands]
-    await_("the deadline", lambda: time.monotonic() > began + 6.5)
+    Raw(router).send("QUIT").expect("+OK")  # the router has read the earlier connections by now
+    clock.skip(26)
     node.start()
     Raw(router).send("SET k 1").expect("+OK")
-    reference = Raw(node).send("BLPOP l 5", "SET late 1")
+    reference = Raw(node).send("BLPOP l 20", "SET late 1")
     for c in clients:
         c.expect(("*-1", ":0"), "+PONG")
     assert node.ask("GET", "late") is None

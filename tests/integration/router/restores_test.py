@@ -6,9 +6,9 @@ import signal
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Etcd, Node, Router, dabbawal, start_cluster
+from nodes import Etcd, Node, Router, start_cluster
 from processes import await_
-from routed import Raw, new_cluster, switch_over
+from routed import Raw, new_cluster, promote_by_force, switch_over
 from scenes import play
 
 ROUTER = ("--timeout=50s", "--no-tokens")  # tokens would need a format upgrade, which waits for the missing node
@@ -18,7 +18,7 @@ def force_promotion(processes, first, second):
     """Returns a router, and a client that has written in the later epoch."""
     router = Router(processes, first).start(*ROUTER).await_followers(1)
     first.kill()
-    dabbawal("promote", second.address, "--force")
+    promote_by_force(second)
     router.await_primary(second)
     return router, Raw(router).send("INCR n").expect(":1")
 

@@ -6,7 +6,8 @@ import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Client, Node, Router, dabbawal, peers
+import clock
+from nodes import Client, Node, Router, dabbawal, patiently, peers
 from processes import HOST
 
 
@@ -81,5 +82,20 @@ def new_cluster(processes, count, *flags, regions=None, name="n"):
     return nodes
 
 
-def switch_over(old, new):
-    dabbawal("switchover", old.address, new.address)
+def switch_over(old, new, *flags):
+    dabbawal("switchover", old.address, new.address, *patiently(new), *flags)
+
+
+def promote_by_force(node):
+    dabbawal("promote", node.address, "--force", *patiently(node))
+
+
+def make_lag(primary, follower):
+    """Freezes the follower, and skips until its lag overloads a primary whose target is at most 100 ms.
+
+    The primary then admits one normal or bulk write at a time, and four for each target."""
+    primary.call("SET", "lag", 0)  # an earlier record that awaits the follower would hold up the async writes
+    follower.freeze()
+    primary.pipeline("DW.MODE ASYNC", "SET lag 1")
+    primary.pipeline("DW.MODE ASYNC", "SET lag 2")  # its admission starts to measure the lag of the first write
+    clock.skip(0.7)

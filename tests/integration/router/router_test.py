@@ -3,14 +3,15 @@
 
 import os
 import pathlib
+import re
 import sys
 import threading
-import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Node, Router, attempt, dabbawal, kill_and_promote, run, tls_context
 from processes import HOST, await_
-from routed import Raw, new_cluster, switch_over
+from routed import Raw, make_lag, new_cluster, switch_over
 from scenes import PASSWORD, SOURCE, add_user, play
 
 
@@ -157,19 +158,27 @@ def scripts_and_pinning(processes):
     assert "cmdstat_dw.read:calls=1," in node.ask("INFO", "commandstats")
 
 
+@clock.controlled()
 def a_change_of_keys_is_not_repeated(processes):
     dabbawal("keys", "init", "master.key")
     primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--key-file=master.key")
     router = Router(processes, primary).start().await_followers(1)
     c = Raw(router).send("DW.KEYS ENABLE", "PING").expect("$").skip_to("+PONG")
-    c.send("CONFIG SET ack-timeout 100").expect("+OK")
+    c.send("CONFIG SET ack-timeout 1s").expect("+OK")
     follower.freeze()
-    c.send("DW.KEYS ROTATE DATA").expect("-INDOUBT lsn=")  # the node's error, not the router's
+    with clock.slowed():
+        lsn = primary.status()["written_lsn"]
+        c.send("DW.KEYS ROTATE DATA")
+        primary.await_lsn("written_lsn", lsn + 1)
+        clock.skip(1)
+        c.expect("-INDOUBT lsn=")  # the node's error, not the router's
 
-    # The log must say why a node is not used, although it has reported another reason before.
-    primary.kill()
-    Node(processes, "other", ports=(primary.listen, primary.resp, primary.http)).start()
-    router.await_log("has not joined this router's cluster")
+        # The log must say why a node is not used, although it has reported another reason before.
+        # After three seconds without its own cluster, the router would accept the other one.
+        primary.kill()
+        Node(processes, "other", ports=(primary.listen, primary.resp, primary.http)).start()
+        clock.skip(0.1)  # to the router's next probe
+        router.await_log("has not joined this router's cluster")
 
 
 def refused_writes_keep_their_order(processes):
@@ -202,9 +211,10 @@ def refused_writes_keep_their_order(processes):
     c.expect(":1", ":2")
 
 
+@clock.controlled()
 def a_refused_write_is_not_repeated_after_a_later_one(processes):
     """The first write waits for the follower and holds back all replies, so the crash loses the refusals."""
-    flags = ("--mode=sync", "--acks=1", "--ack-timeout=50s")
+    flags = ("--mode=sync", "--acks=1", "--ack-timeout=50s", "--login-timeout=60s")
     primary, follower = new_cluster(processes, 2, *flags)
     add_user(primary, "root")
     primary.login = ("root", PASSWORD)
@@ -227,8 +237,10 @@ def a_refused_write_is_not_repeated_after_a_later_one(processes):
         await_("the writes to be logged or refused", lambda: sum(counts()) >= sum(before) + count)
         return counts()[1] > before[1]
 
-    await_("the rate limit to refuse a write", lambda: write(15))
-    await_("the rate limit to admit a write", lambda: not write(1))
+    with clock.slowed():
+        assert write(15)
+        clock.skip(0.5)
+        assert not write(1)
     primary.kill()
     follower.thaw()
     primary.start(*flags, f"--peers={follower.peer}")
@@ -247,6 +259,7 @@ def an_old_id_is_refused_at_once(processes):
     c.send("INCR n", f"DW.ONCE {old} INCR n", "INCR n", "GET n").expect(":1", "-STALE", ":2", "$1", "2")
 
 
+@clock.controlled()
 def a_transaction_with_its_own_token_waits_for_a_strong_read(processes):
     """A restarted primary without its follower answers STALE until its last write is confirmed. That is no reason to give up."""
     flags = ("--mode=sync", "--acks=1")
@@ -254,7 +267,9 @@ def a_transaction_with_its_own_token_waits_for_a_strong_read(processes):
     router = Router(processes, primary).start("--timeout=50s").await_followers(1)
     c = Raw(router).send("SET n 1").expect("+OK")
     follower.freeze()
-    Raw(primary).send("DW.MODE SYNC 1 TIMEOUT 50", "SET other 1").expect("+OK", ("-INDOUBT", "-NOREPLICAS"))
+    hasty = Raw(primary).send("DW.MODE SYNC 1 TIMEOUT 50").expect("+OK")
+    clock.time_out_once_logged(primary, hasty, "SET other 1", timeout_s=0.1)
+    hasty.expect("-INDOUBT")
     primary.kill()
     primary.start(*flags, f"--peers={follower.peer}")
     c.send("MULTI", "INCR n").expect("+OK", "+QUEUED")
@@ -345,19 +360,21 @@ def a_hung_primary_does_not_stop_reads(processes):
     assert client.get("k") == b"1" and not router.status()["timeouts"]
 
 
+@clock.controlled()
 def policies_and_overload(processes):
-    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--overload-target=1ms")
-    router = Router(processes, primary).start().await_followers(1)
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s", "--overload-target=100ms")
+    router = Router(processes, primary).start("--timeout=50s").await_followers(1)
     client = router.client()
 
+    def gets(node):
+        return sum(map(int, re.findall(r"cmdstat_get:calls=(\d+)", node.call("INFO", "commandstats"))))
+
     def served_by(node, reader):
-        """True if the node serves 20 reads in a row."""
-        time.sleep(0.03)  # /status is a copy that is up to 10 ms old
-        before = router.node(node)["reads"]
+        """True if the node, and no other, serves 20 reads in a row."""
+        expected = [gets(n) + 20 * (n is node) for n in (primary, follower)]
         for _ in range(20):
             reader.get("pay:1")
-        time.sleep(0.03)
-        return router.node(node)["reads"] == before + 20
+        return [gets(n) for n in (primary, follower)] == expected
 
     await_("reads on the follower", lambda: served_by(follower, client))
     assert client.execute_command("DW.POLICY", "SET", "PREFIX", "pay:", "read=strong", "overload-staleness=1h")
@@ -368,26 +385,40 @@ def policies_and_overload(processes):
     await_("DW.READ to override the policy", lambda: served_by(follower, own_level))
     assert not router.status()["weakened_reads"]
 
-    def overloads(writer):
-        flood = writer.pipeline(transaction=False)
-        for _ in range(300):
-            flood.set("log:1", 1).incr("log:n")
-        replies = flood.execute(raise_on_error=False)
-        counted.extend(r for r in replies[1::2] if isinstance(r, int))
-        return router.status()["primary_overloaded"]
+    def flood(node, frozen):
+        """The first write waits for the frozen follower, so the node holds the others back."""
+        make_lag(node, frozen)
+        writers = Raw(node).send("SET log:1 1"), Raw(router).send(*["SET log:1 1", "INCR log:n"] * 300)
+        await_("overload", lambda: "dw_overloaded:1" in node.call("INFO", "replication"))
+        clock.skip(0.1)  # to the router's next probe
+        await_("the router to notice the overload", lambda: router.status()["primary_overloaded"])
+        return writers
 
-    counted = []
-    await_("weakened reads", lambda: overloads(client) and served_by(follower, client) and router.status()["primary_overloaded"])
-    assert router.status()["weakened_reads"] >= 20
+    def expect_written(writers, count_before):
+        writers[0].expect("+OK")
+        for i in range(1, 301):
+            writers[1].expect("+OK", f":{count_before + i}\r")
+
+    with clock.slowed():  # the overload ends one second after the last write that was held back
+        writers = flood(primary, follower)
+        follower.thaw()
+        await_("weakened reads", lambda: served_by(follower, client))
+    expect_written(writers, 0)
+    await_("the weakened reads to be counted", lambda: router.status()["weakened_reads"] >= 20)
+    clock.skip(1)
     await_("strong reads again", lambda: served_by(primary, client) and not router.status()["primary_overloaded"])
 
     # Bulk work goes on with the next primary.
     bulk = Raw(router).send("DW.BULK").expect("+OK")
     switch_over(primary, follower)
     router.await_primary(follower)
-    await_("overload on the new primary", lambda: overloads(client))
-    bulk.send(*["SET log:1 1", "INCR log:bulk"] * 50).expect(*["+OK", ":"] * 50)
-    assert int(client.get("log:n")) == len(counted) == len(set(counted))
+    follower.await_followers(1)
+    writers = flood(follower, primary)
+    bulk.send(*["SET log:1 1", "INCR log:bulk"] * 50)
+    primary.thaw()
+    bulk.expect(*["+OK", ":"] * 50)
+    expect_written(writers, 300)
+    assert client.get("log:n") == b"600"
 
 
 def a_full_follower_is_passed_over(processes):
@@ -462,6 +493,7 @@ def logins_and_tls(processes):
     secure.stop()
 
 
+@clock.controlled()
 def limits(processes):
     node, = new_cluster(processes, 1)
     for flags in ("--client-memory=2M", "--memory=2M"):
@@ -481,7 +513,9 @@ def limits(processes):
         pipe.get("k")
     assert pipe.execute() == [value] * 400 and not router.status()["memory_closes"]
     router = Router(processes, node).start("--client-memory=8M", "--timeout=1s")
-    deaf = Raw(router).send(*["GET k"] * 1000)
+    with clock.slowed():  # the timeout also applies to the node, until unread replies hold the client back
+        deaf = Raw(router).send(*["GET k"] * 1000)
+        await_("the replies to pile up", lambda: (s := router.status())["memory_bytes"] > 1 << 20 or s["memory_closes"])
     await_("a client that never reads to be closed", lambda: router.status()["memory_closes"])
     deaf.close()
     router = Router(processes, node).start("--max-clients=1")
