@@ -1,5 +1,6 @@
 """Runs the scenes of a test script, which takes SOURCE_DIR BUILD_DIR [SCENE...]. Importing it puts that build's programs on the PATH."""
 
+import concurrent.futures
 import contextlib
 import inspect
 import json
@@ -9,7 +10,7 @@ import sys
 import threading
 
 from nodes import Node, tool, use_programs
-from processes import HOST, PATIENCE_S, Processes, eventually
+from processes import HOST, PATIENCE_S, Processes
 
 SOURCE, BUILD = map(os.path.abspath, sys.argv[1:3])
 PASSWORD = "open sesame, please"
@@ -97,10 +98,27 @@ def doctor(*words):
 
 
 def leave_in_doubt(primary):
-    """Writes while the followers are frozen. A write that times out in the queue is not logged, so it may take several."""
+    """Writes while the followers are frozen. The scene needs a controlled clock."""
+    import clock  # it imports this module
     with primary.connect() as hasty:
         hasty.call("DW.MODE", "SYNC", 1, "TIMEOUT", 100)
-        eventually("a write in doubt", lambda: hasty.ask("SET", "maybe", 1), lambda text: "INDOUBT" in text)
+        clock.time_out_once_logged(primary, hasty, "SET maybe 1", timeout_s=0.1)
+        says(hasty.raw().decode(), "INDOUBT")
+
+
+def time_out_at_lock(node, write, *arguments, **options):
+    """Returns the result of write(), whose timeout of 20 ms or more expires while it waits for a lock, and not in the queue.
+
+    A node does not show that wait. So the clock moves by half of that timeout at a time, and between two steps a write to
+    database 9 passes through the queue behind all earlier ones. The scene needs a controlled clock."""
+    import clock
+    with clock.slowed(1000), node.connect() as other, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        other.pipeline("SELECT 9", f"DW.MODE ASYNC OS TIMEOUT {1000 * PATIENCE_S}")
+        result = pool.submit(write, *arguments, **options)
+        while not concurrent.futures.wait([result], 0.01).done:
+            other.call("SET", "passed", 1)
+            clock.skip(0.01)
+        return result.result()
 
 
 @contextlib.contextmanager

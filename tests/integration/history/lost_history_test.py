@@ -8,6 +8,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/two_phase")
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from clusters import listed, start_sync
 from nodes import Router, await_failover_ready, dabbawal, kill_and_promote, peers, run
 from processes import await_, free_ports
@@ -78,7 +79,7 @@ def a_cluster_that_starts_from_a_copy_knows_it_on_every_node(a, b, c):
         node.start(*flags[node], "--primary", b.listen)
         await_("the copied data", lambda: history(node) == ("", True))  # noqa: B023
     await_copied(b, a, c)
-    dabbawal("promote", c.resp)
+    dabbawal("promote", c.resp, "--timeout", "30s")
     await_("the probe write", lambda: c.status()["last_failover"]["probe_lsn"])
     report = c.status()["last_failover"]
     assert not report["sync_writes_safe"] and not report["loss_final"], report
@@ -104,7 +105,7 @@ def members_recover_from_the_copy_of_a_follower(a, b, c):
     b.start()
     for node in (a, c):
         node.start("--mode", "sync", *peers(a, b, c), "--primary", b.listen)
-    dabbawal("promote", b.resp, "--force")
+    dabbawal("promote", b.resp, "--force", "--timeout", "30s")
     b.await_followers(2)
     assert history(b) == ("copy", False) and b.redis.get("k") == b"1"
     b.await_status("three voters", lambda s: not s["membership"]["pending"] and {m["node_id"] for m in s["membership"]["members"]
@@ -143,10 +144,11 @@ def a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election(a, b, c):
     shutil.move(f"{a.dir}.copy", a.dir)
     assert history(a.start()) == ("copy", False)
     assert history(other.start()) == ("", False)
-    dabbawal("promote", other.resp)
+    dabbawal("promote", other.resp, "--timeout", "30s")
     assert history(other) == ("copy", False)
 
 
+@clock.controlled()
 def an_operator_declares_a_snapshot(node):
     node.start("--mode", "async")
     as_decider = ("DECIDER", node.status()["cluster_id"], 0, 2, "ACCEPTRISK")
@@ -165,13 +167,10 @@ def an_operator_declares_a_snapshot(node):
     assert decision(node, later) == "unknown"
     await_("a new transaction to need no operator", lambda: decision(node, node.call("DW.TOKEN")) == "aborted")
 
-    def prepared_before_a_declaration():
-        """On a slow machine, the resolver may abort it first."""
+    with clock.slowed():  # the resolver would abort it after 5 seconds
         txn = prepare(node, "k", *as_decider)
         dabbawal("declare-copy", node.resp)
-        return decision(node, txn) == "unknown" and txn
-
-    txn = await_("a kept transaction", prepared_before_a_declaration)
+    assert decision(node, txn) == "unknown"
     assert listed(node)[0]["restored"] and replication_id(node) not in (before, after)
     node.await_status("the finding", lambda s: s["prepared"]["restored"] and "prepared-old" in [f["finding"] for f in s["findings"]])
     says(refusal(node.redis, "DW.COMMIT", txn), "prepared resolve")

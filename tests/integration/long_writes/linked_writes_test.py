@@ -12,7 +12,7 @@ import clock
 from markers import Markers, await_complete, deliver, erase, erasures, pass_tolerance, pull, start_named
 from nodes import dabbawal
 from processes import await_
-from scenes import not_under_tsan, play, says
+from scenes import has_lua, not_under_tsan, play, says
 
 MANY = [f"{i:05}".ljust(60, ".") for i in range(3000)]  # too many for the leader, in the source and in the puller
 
@@ -80,17 +80,36 @@ def large_writes_conflict_and_add_up_as_small_ones_do(here, there):
         assert node.status()["multi_primary"]["conflicts"] == 3000
 
 
-def a_flush_waits_for_the_worker_of_a_link(here, there):
+def a_flush_waits_for_the_worker_of_a_link(here, there, follower):
+    """The worker keeps its lock on the set while it waits for a script in another database.
+
+    It waits only for a script that is younger than itself, so a frozen follower holds it up until the script runs."""
+    if not has_lua():
+        return
     link(here, there)
+    follower.start("--primary", there.listen)
+    there.await_followers(1, counting=False)
     here.call("SADD", "set", "flushed")
     deliver(here, there)
-    with there.connect() as probe:
+    follower.freeze()
+    with there.connect() as earlier, there.connect() as script, there.connect() as probe, there.connect() as flusher:
+        earlier.send("DW.MODE SYNC 1", "SELECT 2", "SET earlier 1")
+        await_("the earlier write", lambda: "earlier" in dabbawal("wal", "dump", there.dir, code=None))
+        before = long_writes(there)
+        here.pipeline("MULTI", ("SADD", "set", *MANY), "SELECT 1", "SET held 1", "EXEC")
+        await_("the worker", lambda: long_writes(there) > before)
+        slowly = "redis.call('GET', 'held') for i = 1, 2000000 do end redis.log(redis.LOG_WARNING, 'the script runs') while true do end"
+        script.send("SELECT 1", ("EVAL", slowly, 0))
+        there.await_log("the script runs")
+        follower.thaw()
         probe.call("DW.MODE", "ASYNC", "TIMEOUT", 1)
-        here.call("SADD", "set", *range(20000))
-        await_("the worker", lambda: "long command" in str(probe.ask("SADD", "set", "flushed")) or probe.call("SCARD", "set") > 1)
-    there.call("FLUSHDB")
+        await_("the worker's lock", lambda: "long command" in str(probe.ask("SADD", "set", "flushed")))
+        flusher.send("FLUSHDB")
+        await_("the flush to arrive", lambda: "cmd=flushdb" in there.call("CLIENT", "LIST"))
+        there.call("SCRIPT", "KILL")
+        assert flusher.reply() == "OK"
     deliver(here, there)
-    assert not there.call("SISMEMBER", "set", "flushed")
+    assert not there.call("EXISTS", "set")
 
 
 @not_under_tsan

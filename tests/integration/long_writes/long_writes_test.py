@@ -6,15 +6,17 @@ import contextlib
 import json
 import pathlib
 import random
+import select
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+import clock
 from markers import Markers, await_complete, erase, pull, start_named
 from nodes import Refused, Router, dabbawal, peers
 from processes import await_
 from replays import diverge, replay_without_tokens
-from scenes import not_under_tsan, play, says
+from scenes import not_under_tsan, play, says, time_out_at_lock
 
 SPIN = "for i = 1, 2000000 do end "  # enough to leave the log leader
 FOREVER = " while true do end"
@@ -46,12 +48,10 @@ def error_of(client):
 
 
 def times_out(node, *words):
-    """Returns the error. On a busy machine, the short timeout can pass in the queue, before the write meets the lock."""
-    def attempt():
-        with node.connect() as client:
-            client.call("DW.MODE", "ASYNC", "TIMEOUT", 30)
-            return "timed out in the queue" not in (error := str(client.ask(*words))) and error
-    return await_("the write to meet the lock", attempt)
+    """Returns the error."""
+    with node.connect() as client:
+        client.call("DW.MODE", "ASYNC", "TIMEOUT", 30)
+        return str(time_out_at_lock(node, client.ask, *words))
 
 
 def fill(node, key="large"):
@@ -63,6 +63,7 @@ def has_all_fields(node, key):
     return {name.decode(): value.decode() for name, value in node.redis.hgetall(key).items()} == FIELDS
 
 
+@clock.controlled()
 def an_endless_script_holds_up_only_its_keys(node):
     node.start().pipeline("SET read 1", "RPUSH list a")
     with lock(node, "redis.call('GET', 'read') redis.call('RPUSH', 'list', 'b')") as script, node.connect() as waiting:
@@ -76,6 +77,7 @@ def an_endless_script_holds_up_only_its_keys(node):
     assert node.call("LRANGE", "list", 0, -1) == ["a", "c"]
 
 
+@clock.controlled()
 def a_script_that_lists_keys_locks_its_database(node):
     node.start().pipeline(("SET", "k", 1), *(("SET", i, 1) for i in range(5000)))
     assert node.call("EVAL", "redis.call('DEL', 'k') return #redis.call('KEYS', '*')", 0) == 5000 and info(node, "dw_long_writes") == 1
@@ -226,20 +228,25 @@ def a_woken_command_whose_key_expires_on_the_worker_takes_another_key(node):
         assert client.reply() == ["b", ["x"]]
 
 
+@clock.controlled()
 def the_next_waiter_is_served_if_a_woken_long_command_fails(primary, follower):
     """The worker waits until the push is applied, which takes longer than its timeout."""
-    primary.start("--mode", "sync", "--ack-timeout", "60s")
-    follower.start("--primary", primary.listen)
+    primary.start("--mode", "sync", "--ack-timeout", "10m", "--peer-timeout", "10m")
+    follower.start("--primary", primary.listen, "--peer-timeout", "10m")
     primary.await_followers(1)
     primary.call("RPUSH", "source", *range(20000))
     with primary.connect() as first, primary.connect() as second, primary.connect() as pusher:
-        first.send("DW.MODE SYNC 1 TIMEOUT 3000", "BLMPOP 0 1 jobs LEFT COUNT 20000").reply()
+        first.send("DW.MODE SYNC 1 TIMEOUT 20000", "BLMPOP 0 1 jobs LEFT COUNT 20000").reply()
         await_("the first client to wait", lambda: primary.redis.info("clients")["blocked_clients"] == 1)
         second.send("BLPOP jobs 0")
         await_("the second client to wait", lambda: primary.redis.info("clients")["blocked_clients"] == 2)
         follower.freeze()
+        before = info(primary, "dw_long_writes")
         pusher.send("RENAME source jobs")
-        says(error_of(first), "nothing was written")
+        await_("the worker", lambda: info(primary, "dw_long_writes") > before)
+        while not select.select([first.socket], [], [], 0.05)[0]:  # the node does not show when the worker's timeout begins
+            clock.skip(2)
+        says(error_of(first), "nothing was written", "an earlier write that this one depends on")
         follower.thaw()
         assert second.reply() == ["jobs", "0"] and primary.call("LLEN", "jobs") == 19999
 
@@ -307,7 +314,7 @@ def a_switchover_ends_a_script_without_effect(old, new):
     new.start("--node-id", 2, "--primary", old.listen, *peers(old, new))
     old.await_followers(1, counting=False)
     with lock(old, "redis.call('SET', 'k', 1)") as script:
-        dabbawal("switchover", old.address, new.address)
+        dabbawal("switchover", old.address, new.address, "--timeout", "30s")
         says(error_of(script), "READONLY")
     await_("the worker to end", lambda: not info(old, "dw_long_writes_running"))  # it outlives the reply
     assert new.call("GET", "k") is None

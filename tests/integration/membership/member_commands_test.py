@@ -1,19 +1,33 @@
 """Tests `dabbawal member`, `dabbawal cluster` and their Redis commands.   usage: member_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import concurrent.futures
+import contextlib
 import json
 import pathlib
 import sys
+import tempfile
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Etcd, dabbawal, start_cluster, tool
-from processes import HOST, PATIENCE_S, await_, eventually, free_ports
+from processes import HOST, PATIENCE_S, await_, free_ports
 from scenes import leave_in_doubt, play, pretender, refusal, says, with_status
 
 
-def answer_in_time(*words):
-    """Returns the node's refusal of a command with a short timeout. The tool gives up first if the node stalls."""
-    return eventually("the node's answer", lambda: dabbawal(*words, code=1), lambda text: "has not answered within" not in text)
+def refused_soon(*words):
+    """Returns the refusal of a command with a short timeout. The tool gets a slow clock of its own, so that it outwaits the node."""
+    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder), clock.controlled(), clock.slowed():
+        return dabbawal(*words, "--timeout", "5ms", code=1)
+
+
+def time_out_change(primary, *words):
+    """Returns the error of a change that times out after it is logged. The node gives up after three quarters of the tool's timeout."""
+    with clock.slowed(), concurrent.futures.ThreadPoolExecutor() as pool:
+        change = pool.submit(dabbawal, *words, "--timeout", "8s", code=1)
+        primary.await_status("the change in the log", lambda status: status["membership"]["pending"])
+        clock.skip(6.2)
+        return change.result()
 
 
 def states(node):
@@ -91,7 +105,7 @@ def one_node_grows_to_three(n1, n2, n3):
     says(dabbawal("member", "add", n2.resp, n2.listen), "is already a voter")
 
     dabbawal("member", "add", n2.resp, n3.listen, "--no-wait")
-    says(answer_in_time("member", "add", n2.resp, n3.listen, "--timeout", "100ms"),
+    says(refused_soon("member", "add", n2.resp, n3.listen),
          "has answered the primary", "Check that the node runs", f"dabbawal member remove {n2.address} {n3.peer}")
     says(dabbawal("status", n1.resp), "2 voters, 1 learner", f"at {n3.peer} is a learner")
     assert [n1.metric(f"membership_{name}") for name in ("voters", "learners", "pending")] == [[2], [1], [0]]
@@ -147,18 +161,18 @@ def changes_need_the_admin_permission(n1):
     says(dabbawal("member", "set", n1.dir, "n1", "priority=6"), "OK version=2")
 
 
+@clock.controlled()
 def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
     start_sync((n1, n2, n3))
     says(dabbawal("member", "set", n1.resp, "n3", f"address={n2.listen}", code=1), "swapped addresses")
     dabbawal("cluster", "set", n1.resp, "acks=2")
     await_("an idle log", lambda: (s := n1.status())["written_lsn"] == s["commit_lsn"])
     n3.freeze()
-    eventually("a change that is logged within its timeout", lambda: dabbawal("member", "set", n1.resp, "n2", "priority=1", "--timeout", "1s", code=1),
-               lambda text: "The outcome is unknown" in text)
+    says(time_out_change(n1, "member", "set", n1.resp, "n2", "priority=1"), "still pending", "The outcome is unknown")
     audited(n1, event="membership", what="priority 1", why="in doubt")
     says(dabbawal("member", "list", n1.resp), "CHANGE PENDING")
     assert n1.metric("membership_pending") == [1]
-    says(answer_in_time("member", "set", n1.resp, "n2", "priority=2", "--timeout", "100ms"), "LOCKED", "--force")
+    says(refused_soon("member", "set", n1.resp, "n2", "priority=2"), "LOCKED", "--force")
     audited(n1, event="membership", what="priority 2", why="refused")
     n3.thaw()
     await_("the commit", lambda: n1.metric("membership_pending") == [0])
@@ -171,25 +185,30 @@ def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
     n1.set("a", 1)
 
 
+@clock.controlled()
 def a_forced_change_says_what_it_still_waits_for(n1, n2, n3):
     start_sync((n1, n2, n3))
     dabbawal("cluster", "set", n1.resp, "acks=1")
     n2.freeze()
     n3.freeze()
     leave_in_doubt(n1)
-    says(answer_in_time("member", "remove", n1.resp, "n2", "--force", "--timeout", "1s"), "remove them with --force too")
+    says(time_out_change(n1, "member", "remove", n1.resp, "n2", "--force"), "remove them with --force too")
     dabbawal("member", "remove", n1.resp, "n3", "--force")
     assert states(n1) == {"n1": "voter"}
 
 
+@clock.controlled()
 def a_voter_with_a_wrong_address_cannot_vote(n1, n2, n3):
     def failover():
         return n1.status()["failover"]
-    start_sync((n1, n2, n3), "--peer-timeout", "1s")
+    start_sync((n1, n2, n3), "--peer-timeout", "60s")
+    for _ in range(4):  # The warning needs a follower that has stayed connected for two peer timeouts.
+        clock.skip(31)
+        n1.pipeline("DW.MODE SYNC 2", "SET heard 1")
     (unused,) = free_ports(1)
-    await_("the change", lambda: tool("member", "set", n1.resp, "n3", f"address={unused}").returncode == 0)
+    dabbawal("member", "set", n1.resp, "n3", f"address={unused}")
     await_("the warning", lambda: f"n3 is unavailable ({HOST}:{unused})" in failover() and all(f["state"] == "streaming" for f in n1.status()["followers"]))
-    await_("the correction", lambda: tool("member", "set", n1.resp, "n3", f"address={n3.listen}").returncode == 0)
+    dabbawal("member", "set", n1.resp, "n3", f"address={n3.listen}")
     await_("a failover to be possible", lambda: failover().startswith("ready"))
 
 
@@ -323,7 +342,7 @@ def a_lost_region_blocks_writes_and_is_named(n1, n2, n3, n4):
     says(dabbawal("member", "add", n1.resp, n4.listen, code=1), "has no region")
     n1.await_finding("learner-no-region")
     dabbawal("member", "remove", n1.resp, n4.peer)
-    await_("the doctor", lambda: "other region" in tool("doctor", n1.resp, "--restart", "n3").stdout)
+    await_("the doctor", lambda: "other region" in tool("doctor", n1.resp, "--restart", "n3", "--timeout", "20s").stdout)
 
     n3.kill()
     says(n1.await_finding("region-lost")["what"], "region delhi")

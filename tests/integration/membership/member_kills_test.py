@@ -93,12 +93,15 @@ class Cluster(Processes):
     def kill_while_pending(self, primary, victim, words):
         """Suspends the followers, so that a record stays pending until the kill. Returns the command's process."""
         followers = [node for node in self.members if node is not primary]
+        # The first change and a switchover need the followers before they log a record, so any moment will do for them.
+        needs_followers = not primary.status()["membership"]["version"] or words[1:] == ("remove", primary.peer)
         for node in followers:
             node.freeze()
         command = self.cli(primary, *words)
-        until = time.monotonic() + 0.3  # The first change and a switchover need the followers before they log a record.
-        while time.monotonic() < until and not status(primary).get("membership", {}).get("pending"):
-            time.sleep(0.005)
+        if needs_followers:
+            time.sleep(self.random.uniform(0, 0.06))
+        else:
+            await_("the record or a refusal", lambda: command.poll() is not None or status(primary).get("membership", {}).get("pending"))
         victim.kill()
         for node in followers:
             if node is not victim:

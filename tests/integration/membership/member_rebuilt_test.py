@@ -28,7 +28,7 @@ def a_follower_forgets_its_earlier_incarnation(n1, n2, n3):
     dabbawal("member", "remove", n1.resp, n3.peer)
     n2.await_status("the list without n3", lambda status: len(status["members"]) == 2)
     await_("n2 to forget n3", lambda: bytes.fromhex(incarnation) not in known.read_bytes())
-    dabbawal("switchover", n1.resp, n2.resp)
+    dabbawal("switchover", n1.resp, n2.resp, "--timeout", "30s")
     n2.await_status("n1 to be its only follower", lambda status: [f["node_id"] for f in status["followers"]] == ["1"])
 
 

@@ -1,16 +1,15 @@
 """Tests `dabbawal policy`, and what policies do to Redis clients.   usage: policy_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
-import concurrent.futures
 import json
 import pathlib
 import sys
-import time
 import uuid
 
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import dabbawal, start_cluster, tool
 from processes import await_, eventually
 from scenes import play, refusal, says
@@ -78,12 +77,15 @@ def no_client_undercuts_a_policy(n1, n2):
     says(dabbawal("policy", "set", n1.resp, "b", "mode=sync", code=1), "a promotion could lose")
 
 
+@clock.controlled()
 def a_new_primary_obeys_a_policy_that_it_has_not_applied(n1, n2):
     start_sync(n1, n2)
     set_policy(n1, "log:", "mode=async")
     n2.freeze()
-    hasty = session(n1, "DW.MODE", "DEFAULT", "TIMEOUT", 200)
-    eventually("a policy in doubt", lambda: refusal(hasty, "DW.POLICY", "SET", "PREFIX", "pay:", "mode=sync"), lambda text: "INDOUBT" in text)
+    with n1.connect() as hasty:
+        hasty.call("DW.MODE", "DEFAULT", "TIMEOUT", 200)
+        clock.time_out_once_logged(n1, hasty, "DW.POLICY SET PREFIX pay: mode=sync", timeout_s=0.2)
+        says(hasty.raw().decode(), "INDOUBT")
     n1.kill()
     n2.kill()
     n1.start()
@@ -95,7 +97,7 @@ def policies_survive_a_switchover_and_choose_the_read_level(n1, n2):
     start_sync(n1, n2)
     set_policy(n1, "pay:", "mode=sync", "read=strong")
     set_policy(n1, "stock:", "read=bounded:1ms")
-    dabbawal("switchover", n1.resp, n2.resp)
+    dabbawal("switchover", n1.resp, n2.resp, "--timeout", "30s")
     await_("the new follower", lambda: any(f["state"] == "streaming" for f in n2.status()["followers"]))
     n1.await_lsn("applied_lsn", n2.set("pay:1", 1))
     client = session(n1)
@@ -159,26 +161,33 @@ def a_user_has_a_policy_and_cannot_change_it(n1, n2):
     assert root.set("a", 1)
 
 
+@clock.controlled()
 def overload_delays_bulk_writes_and_weakens_reads_visibly(n1, n2):
     start_sync(n1, n2, flags=("--overload-target", "1ms", "--ack-timeout", "10m"))
     set_policy(n1, "log:", "priority=bulk")
     set_policy(n1, "pay:", "priority=critical", "read=strong", "overload-staleness=1h")
     assert n1.redis.get("pay:1") is None and n1.metric("policy_weakened_reads_total") == [0]
 
-    def overloaded():
-        flood = n1.redis.pipeline(transaction=False)
-        for _ in range(300):
-            flood.set("log:1", 1).incr("log:n")
-        flood.incr("pay:n").execute()
-        n1.redis.get("pay:1")
-        return (n1.status()["policies"]["weakened"] == 1 and
-                n1.redis.execute_command("DW.POLICY", "READS")[2:4] == [b"bounded", 3600000] and n1.metric("policy_weakened_reads_total")[0])
-    await_("overload", overloaded)
+    n2.freeze()
+    with n1.connect() as bulk, n1.connect() as critical:
+        with clock.slowed():  # an overload ends one second after the last delayed write
+            lsn = n1.status()["written_lsn"]
+            for count in 1, 2:  # the node measures the quorum's lag from the second write on
+                critical.send("INCR pay:n")
+                n1.await_lsn("written_lsn", lsn + count)
+            clock.skip(1)
+            bulk.send("SET log:1 1", "INCR log:n")  # it admits one bulk write at a time
+            n1.await_status("overload", lambda status: status["policies"]["weakened"] == 1)
+            assert n1.redis.get("pay:1") is None and n1.metric("policy_weakened_reads_total") == [1]
+            assert n1.redis.execute_command("DW.POLICY", "READS")[2:4] == [b"bounded", 3600000]
+        n2.thaw()
+        assert [client.reply() for client in (critical, critical, bulk, bulk)] == [1, 2, "OK", 1]
+    clock.skip(1)
     await_("the end of the overload", lambda: n1.metric("policies_weakened") == [0])
 
 
 def new_id():
-    return str(uuid.UUID(bytes=(time.time_ns() // 10**6).to_bytes(6, "big") + b"\x70\0\x80" + uuid.uuid4().bytes[9:]))
+    return str(uuid.UUID(bytes=int(clock.now() * 1000).to_bytes(6, "big") + b"\x70\0\x80" + uuid.uuid4().bytes[9:]))
 
 
 def each_path_of_a_write(key):
@@ -187,35 +196,30 @@ def each_path_of_a_write(key):
             ("DW.RESERVE", new_id(), key, 1, 60000))
 
 
-def await_refusal(client, words):
-    """Even under overload a write is admitted now and then, so this sends several at once.
-
-    It uses several connections, because one connection's large writes run one after another, which is slow on a busy machine."""
-    def replies(_):
-        return str(client.pipeline(transaction=False).execute_command(*words).execute_command(*words).execute(raise_on_error=False))
-    with concurrent.futures.ThreadPoolExecutor(3) as pool:
-        eventually(f"a refusal of {words[0]}", lambda: "".join(pool.map(replies, range(3))), lambda text: "OVERLOADED retry-after-ms=" in text)
-
-
+@clock.controlled()
 def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, n2):
     start_sync(n1, n2, flags=("--peer-timeout", "10m"))
     set_policy(n1, "", "mode=async")
     set_policy(n1, "pay:", "priority=critical")
     set_policy(n1, "log:", "priority=bulk")
-    n1.redis.execute_command("CONFIG", "SET", "overload-target", "1s")
+    n1.redis.execute_command("CONFIG", "SET", "overload-target", "60s")
     n1.redis.set("n", 9)
     confirmed = new_id()
     n1.redis.execute_command("DW.RESERVE", confirmed, "n", 1, 600000)
     n2.freeze()
+    for _ in range(2):  # the node measures the quorum's lag from the second write on
+        n1.set("unreceived", 1)
+    clock.skip(200)  # more than three times the target
     n1.redis.execute_command("CONFIG", "SET", "ack-timeout", "50ms")  # how long a write waits before it is refused
-    for words in each_path_of_a_write("n"):
-        await_refusal(n1.redis, words)
+    for words in each_path_of_a_write("n"):  # One write is still admitted in each quarter of the target.
+        twice = n1.redis.pipeline(transaction=False).execute_command(*words).execute_command(*words)
+        says(str(twice.execute(raise_on_error=False)), "OVERLOADED retry-after-ms=")
     flood = n1.redis.pipeline(transaction=False)
     for _ in range(50):
         flood.set("log:1", 1).rpush("log:list", 1).rpush("log:list", 2)
     replies = flood.execute(raise_on_error=False)
     assert "OVERLOADED" in str(replies)
-    n1.redis.execute_command("CONFIG", "SET", "ack-timeout", "10m")
+    n1.redis.execute_command("CONFIG", "SET", "ack-timeout", "10m", "overload-target", "1s")
     assert 0 <= n1.redis.llen("log:list") - sum(type(r) is int for r in replies) <= str(replies).count("INDOUBT")
     for words in each_path_of_a_write("pay:n"):
         n1.redis.execute_command(*words)
@@ -228,6 +232,7 @@ def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, 
                                                   .execute(raise_on_error=False)))
 
 
+@clock.controlled()
 def the_policy_of_a_user_limits_the_rate_of_every_kind_of_write(n1):
     n1.start()
     says(dabbawal("policy", "set", n1.resp, "a", "write-rate=1", code=1), "only the policy of a user")
@@ -242,11 +247,12 @@ def the_policy_of_a_user_limits_the_rate_of_every_kind_of_write(n1):
     pushes = app.pipeline(transaction=False)
     for _ in range(300):  # Without a limit, these are merged into one write.
         pushes.rpush("list", 1)
-    pushes.execute(raise_on_error=False)
-    assert 0 < n1.redis.llen("list") < 100
-    for words in each_path_of_a_write("n"):
-        await_refusal(app, words)
-    app.execute_command("DW.CONFIRM", confirmed)
+    with clock.slowed(100):  # the user earns another write each second
+        pushes.execute(raise_on_error=False)
+        assert 0 < n1.redis.llen("list") < 100
+        for words in each_path_of_a_write("n"):
+            says(refusal(app, *words), "OVERLOADED retry-after-ms=")
+        app.execute_command("DW.CONFIRM", confirmed)
     assert all(n1.redis.set("n", 1) and app.get("n") for _ in range(10))
     dabbawal("policy", "remove", n1.resp, "--for-user", "app")
     assert all(app.set("n", 1) for _ in range(10))

@@ -15,7 +15,8 @@ import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Node
+import clock
+from nodes import Node, preloaded
 from processes import HOST, await_, eventually
 from scenes import BUILD, play
 
@@ -48,7 +49,7 @@ class ThinLink:
 
 
 def start(processes, number, *flags, slow="DW_SLOW_NOTHING"):
-    node = Node(processes, f"n{number}", env={"LD_PRELOAD": SLOW, slow: f"{processes.dir}/slow"})
+    node = Node(processes, f"n{number}", env={**preloaded(SLOW), slow: f"{processes.dir}/slow"})
     return node.start("--node-id", number, "--peer-timeout", "10m", *flags)
 
 
@@ -106,9 +107,9 @@ def each_cause_is_named(processes):
 
 
 def the_node_tells_of_itself(primary):
-    before_ms = time.time() * 1000
+    before_ms = clock.now() * 1000
     s = await_("a look at the disk", lambda: (s := primary.status())["disk"] and s)
-    assert s["pid"] == primary.process.pid and before_ms - 1 <= s["wall_ms"] <= time.time() * 1000, s
+    assert s["pid"] == primary.process.pid and before_ms - 1 <= s["wall_ms"] <= clock.now() * 1000, s
     assert s["uptime_ms"] > 0 and s["resident_bytes"] > 1e6 and 5 < s["files"]["open"] < s["files"]["limit"], s
     assert s["clients"]["limit"] == 77 and s["clients"]["rejected"] == 0, s
     disk = s["disk"]
@@ -116,6 +117,7 @@ def the_node_tells_of_itself(primary):
     assert primary.metric("disk_left_bytes")[0] > 0
 
 
+@clock.controlled()
 def writes_in_doubt_are_counted(processes):
     primary = start(processes, 1, "--mode", "sync", "--max-clients", 77)
     the_node_tells_of_itself(primary)
@@ -126,8 +128,9 @@ def writes_in_doubt_are_counted(processes):
         follower.freeze()
         client.call("DW.MODE", "SYNC", 1, "TIMEOUT", 300)
         lsns = []
-        while len(lsns) < 3:  # on a busy machine one may time out before it is logged
-            lsns += map(int, re.findall(r"^INDOUBT lsn=(\d+)", client.ask("SET", "a", 2)))
+        for _ in range(3):
+            clock.time_out_once_logged(primary, client, "SET a 2", timeout_s=0.3)
+            lsns.append(int(re.match(rb"-INDOUBT lsn=(\d+)", client.raw())[1]))
     these = {"writes": 3, "first_lsn": lsns[0], "last_lsn": lsns[2]}
     doubt = await_("an age", lambda: (d := primary.status()["in_doubt"])["for_ms"] > 1000 and d)
     assert doubt == these | {"for_ms": doubt["for_ms"], "since_open": False}, doubt

@@ -1,7 +1,7 @@
 """Checks with real daemons that each metric changes when, and only when, its event occurs. usage: metrics_test.py SOURCE_DIR BUILD_DIR
 
 The test makes an operation slow by blocking it for HELD_S. A busy machine can add any delay, so HELD_S is only a lower bound for a
-reported duration. The upper bound is the elapsed time that the test measures.
+reported duration. The upper bound is the elapsed time on the nodes' clock.
 """
 
 import contextlib
@@ -17,9 +17,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import execute
+import clock
+from nodes import execute, preloaded
 from processes import await_
-from scenes import BUILD, SOURCE, play, refusal
+from scenes import BUILD, SOURCE, play, refusal, says
 
 HELD_S = 0.3
 HISTOGRAMS = ("commit", "log_sync", "apply", "read", "follower_ack")
@@ -39,7 +40,7 @@ class Change:
     """Of a node's metrics from now on."""
 
     def __init__(self, node):
-        self.node, self.began, self.before = node, time.monotonic(), scrape(node)
+        self.node, self.began, self.before = node, clock.now(), scrape(node)
 
     def of(self, name):
         return scrape(self.node)[name] - self.before.get(name, 0)
@@ -55,14 +56,14 @@ class Change:
             return " ".join([f"{kind}_duration_seconds_{suffix}", *labels, *le])
         assert self.of(series("count")) == 1 and self.of(series("bucket", "0.25")) == 0, series("count")
         took = self.of(series("sum"))
-        assert HELD_S <= took <= time.monotonic() - self.began, (kind, took)
+        assert HELD_S <= took <= clock.now() - self.began, (kind, took)
         for le in ("0.5", "1", "2.5", "5", "10", "+Inf"):
             assert self.of(series("bucket", le)) == (took <= float(le)), (kind, le, took)
 
 
 def start(node, *flags):
     """With a disk that can be held up."""
-    node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", "DW_HANG": f"{node.dir}.hang"}
+    node.env = {**preloaded(f"{BUILD}/tests/libdwhang.so"), "DW_HANG": f"{node.dir}.hang"}
     node.start("--ack-timeout", "60s", *flags)
 
 
@@ -95,7 +96,7 @@ def disk_hangs(node):
     flag = pathlib.Path(f"{node.dir}.hang")
     flag.touch()
     yield lambda: await_("a sync that hangs", lambda: ".wal\n" in flag.read_text())
-    time.sleep(HELD_S)
+    clock.skip(HELD_S)
     flag.unlink()
 
 
@@ -135,6 +136,7 @@ def writes_count_by_mode(primary, follower):
     assert here.counts() == {}, here.counts()
 
 
+@clock.controlled()
 def a_slow_disk_shows_where_it_is(primary, follower):
     start_both(primary, follower)
     for slow, other in ((primary, follower), (follower, primary)):
@@ -152,17 +154,15 @@ def a_slow_disk_shows_where_it_is(primary, follower):
         changes[primary].one_was_held("commit", "sync")
     changes[primary].one_was_held("follower_ack", "2", "durable")
 
-    def in_doubt():
-        """On a busy machine, a write may time out before it is logged."""
+    with disk_hangs(follower), primary.connect() as client:
         here = Change(primary)
-        return "INDOUBT" in refusal(client, "SET", "k", "v") and here
-
-    with disk_hangs(follower):
-        client = primary.client()
-        client.execute_command("DW.MODE", "SYNC", 1, "TIMEOUT", int(HELD_S * 1000))
-        await_("a write in doubt", in_doubt).one_was_held("commit", "sync")
+        client.call("DW.MODE", "SYNC", 1, "TIMEOUT", int(HELD_S * 1000))
+        clock.time_out_once_logged(primary, client, "SET k v", timeout_s=HELD_S + 0.001)  # the metric is rounded
+        says(client.raw().decode(), "INDOUBT")
+        here.one_was_held("commit", "sync")
 
 
+@clock.controlled()
 def reads_count_by_consistency_with_their_waits(primary, follower):
     start_both(primary, follower)
     for level, *more in (("eventual",), ("bounded", 60000), ("session", 1), ("strong",), ("settled",)):
@@ -184,7 +184,7 @@ def reads_count_by_consistency_with_their_waits(primary, follower):
     client.execute_command("DW.READ", "EVENTUAL")
     there = Change(follower)
     client.get("k")  # the wait is not charged again
-    assert there.of("read_duration_seconds_sum eventual") <= time.monotonic() - there.began
+    assert there.of("read_duration_seconds_sum eventual") <= clock.now() - there.began
 
     there, client = waiting_read("STRONG", "WAIT", int(HELD_S * 1000))
     primary.freeze()

@@ -12,6 +12,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 
+import clock
 from nodes import Etcd, Node, dabbawal
 from processes import await_
 from scenes import play, says, skip
@@ -60,9 +61,9 @@ class Configured(Node):
 
 
 def sources_and_reloads(node):
-    node.write("retain = 2h\nack-timeout = 3s\n")
-    node.start("--ack-timeout=4s")
-    says(" ".join(node.config().split()), "retain 2h file, line 5 live", "ack-timeout 4s flag live", "acks 1 default on restart")
+    node.write("retain = 2h\nack-timeout = 30s\n")
+    node.start("--ack-timeout=40s")
+    says(" ".join(node.config().split()), "retain 2h file, line 5 live", "ack-timeout 40s flag live", "acks 1 default on restart")
     says(node.config("retain=90m", "log-level=debug"), "after a restart: 2h", f"lost on restart. To keep them, add them to {node.file}")
     says(node.config("retain=1h", "acks=2", code=1), "nothing was changed: acks needs a restart")
     says(node.config("log-levl", code=1), "did you mean log-level?")
@@ -215,6 +216,7 @@ def a_file_that_hangs_does_not_hold_up_the_end(node):
     says(node.log(), "stopped", "a reload is still blocked")
 
 
+@clock.controlled()
 def sync_is_given_up_and_had_back(processes):
     a, b = Configured(processes, "a"), Configured(processes, "b", "follower")
     both = f"mode = sync\npeer-timeout = 5m\npeers = {a.listen},{b.listen}\n"
@@ -227,7 +229,9 @@ def sync_is_given_up_and_had_back(processes):
     b.freeze()
     a.config("ack-timeout=200ms")
     await_("the status to have it", lambda: a.status()["quorum"]["ack_timeout_ms"] == 200)
-    await_("a write in doubt", lambda: "INDOUBT" in a.say("SET doubt 1"))
+    with a.connect() as hasty:
+        clock.time_out_once_logged(a, hasty, "SET doubt 1", timeout_s=0.2)
+        says(hasty.raw().decode(), "INDOUBT")
     assert a.say("GET doubt") == "$-1\r\n"
     a.config("mode=async", "ack-timeout=1m")
     assert a.say("SET alone 1") == OK and a.say("GET doubt") == "$1\r\n1\r\n"
@@ -236,11 +240,12 @@ def sync_is_given_up_and_had_back(processes):
     assert a.status()["mode"] == "async"
 
     # Who waits in mode sync is told OK by a follower's word alone, whatever the mode becomes.
-    a.config("mode=sync", "ack-timeout=6s")
+    a.config("mode=sync", "ack-timeout=30s")
     waiting, logged = a.connect(), a.status()["durable_lsn"]
     waiting.send("SET waits 1")
     await_("it is logged", lambda: a.status()["durable_lsn"] != logged)
     a.config("mode=async", "ack-timeout=1m")
+    clock.skip(30)
     says(waiting.raw().decode(), "INDOUBT")
 
     b.thaw()
@@ -251,7 +256,7 @@ def sync_is_given_up_and_had_back(processes):
     b.config("max-staleness=1ms")
     await_("reads are stale", lambda: "STALE" in b.say("GET safe") and not b.ok("/readyz"))
     b.config("mode=async", "max-staleness=0")
-    dabbawal("promote", b.address)
+    dabbawal("promote", b.address, "--timeout", "30s")
     assert b.say("SET after 1") == OK and b.say("GET safe") == "$1\r\n2\r\n"
     b.kill()
 

@@ -6,6 +6,7 @@ usage: page_test.py SOURCE_DIR BUILD_DIR [--shots DIR]
 
 import argparse
 import base64
+import concurrent.futures
 import contextlib
 import hashlib
 import json
@@ -21,6 +22,7 @@ for argument in "source", "build", "--shots":
     parser.add_argument(argument, type=os.path.abspath)
 ARGS = parser.parse_args()
 sys.path.insert(0, f"{ARGS.source}/tests/support")
+import clock  # noqa: E402
 from browser import Browser  # noqa: E402
 from nodes import Etcd, Node, dabbawal, peers, run, start_cluster, tls_context, use_programs  # noqa: E402
 from processes import HOST, Processes, await_, free_ports  # noqa: E402
@@ -228,6 +230,7 @@ def three_nodes_with_a_coordinator(p, page):
     nodes[2].kill()
 
 
+@clock.controlled()
 def a_primary_that_takes_no_writes(p, page):
     old, new = Node(p, "s1"), Node(p, "s2")
     old.start("--node-id=1", "--name=n1", "--mode=sync", *peers(new))
@@ -239,7 +242,11 @@ def a_primary_that_takes_no_writes(p, page):
     page.shows("#followers", "streaming")
     old.ask("SET", "k", "v")
     old.freeze()  # a primary that answers would hand over and follow
-    dabbawal("promote", new.address)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        promotion = pool.submit(dabbawal, "promote", new.address, "--timeout", "30s")
+        await_("the promotion", lambda: promotion.done() or "cmd=dw.promote" in new.call("CLIENT", "LIST"))
+        clock.skip(13)  # the node waits that long for the frozen peer, and has as much time again for the rest
+        promotion.result()
     old.thaw()
     page.shows("h2", "Node n2 is primary", "Node n1 is fenced")
     page.shows("#verdict code", "dabbawal rejoin")
@@ -265,6 +272,7 @@ def links_and_prepared_transactions(p, page):
     there.kill()
 
 
+@clock.controlled()
 def a_learner_and_a_pending_change(p, page):
     primary = Node(p, "v1").start("--name=n1", "--region=pune")
     voter = Node(p, "v2").start("--name=n2", "--region=delhi", f"--primary={primary.peer}")
@@ -277,8 +285,10 @@ def a_learner_and_a_pending_change(p, page):
     page.shows("#membership", "2 voters, 1 learner", "Node n2", f"{HOST}:{unused}")
     assert "pending" not in page.text("#membership")
     voter.freeze()
-    await_("a change that is logged within its timeout",
-           lambda: primary.ask("DW.MEMBER", "SET", "n2", "priority", 7, "TIMEOUT", 200) and primary.metric("membership_pending") == [1])
+    with primary.connect() as client:
+        clock.time_out_once_logged(primary, client, "DW.MEMBER SET n2 priority 7 TIMEOUT 200", timeout_s=0.2)
+        client.raw()
+    assert primary.metric("membership_pending") == [1]
     page.shows("#membership", "Change pending")
     page.look("membership")
     page.leave()

@@ -9,12 +9,14 @@ import socket
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from clusters import address, await_nothing_listed, guide_blocks, listed, start_sync
 from nodes import Client, Router, dabbawal, execute, kill_and_promote
 from processes import HOST, await_, free_ports
 from scenes import play, says
 
 RISK = "ACCEPTRISK"
+without_resolver = clock.slowed  # the resolver aborts an undecided transaction after 5 seconds
 
 
 def shown(reply):
@@ -112,6 +114,7 @@ def refusals_and_operators(node, restored):
     await_("the audit entry", lambda: f"dw.force|abort {txn}" in pathlib.Path(f"{node.dir}/audit.log").read_text())
 
 
+@clock.controlled()
 def users_and_credentials(a, b):
     password = "a-long-enough-password"
     pathlib.Path(f"{a.processes.dir}/b-password").write_text(password)
@@ -131,16 +134,17 @@ def users_and_credentials(a, b):
     at_b.prepare(route, "SET k 1", start="-NOPERM")
     at_b.prepare(f"{route} CREDENTIALS bank-c", "SET k 1", start="-ERR nothing was prepared: this node's data directory has neither")
     at_b.prepare(f"{route},{address(b)} CREDENTIALS bank-a", "SET k 1", start="-ERR nothing was prepared: the file link-credentials")
-    txn = at_b.prepare(f"{route} USER bank-b CREDENTIALS bank-a", "SET k 1")
-    allowed.write_text(address(b))
-    at_a.prepare(f"{RISK} DECIDER {decider} 0 2", "SET secret 1", txn=txn)
-    for command in (f"DW.COMMIT {txn}", f"DW.ABORT {txn}", f"DW.DECISION {txn} {decider}", f"DW.FORCE ABORT {txn}"):
-        other.expect(command, "-NOPERM")
-    watched = watcher.last("DW.PREPARED")
-    assert other.last("DW.PREPARED") == other.last(f"DW.PREPARED {txn}") == "[]" and txn in watched and "secret" not in watched
-    says(at_a.last("DW.PREPARED"), txn, "secret")
-    at_a.expect(f"DW.COMMIT {txn}", "+OK")
-    at_b.expect(f"DW.COMMIT {txn}", "+OK")
+    with without_resolver():
+        txn = at_b.prepare(f"{route} USER bank-b CREDENTIALS bank-a", "SET k 1")
+        allowed.write_text(address(b))
+        at_a.prepare(f"{RISK} DECIDER {decider} 0 2", "SET secret 1", txn=txn)
+        for command in (f"DW.COMMIT {txn}", f"DW.ABORT {txn}", f"DW.DECISION {txn} {decider}", f"DW.FORCE ABORT {txn}"):
+            other.expect(command, "-NOPERM")
+        watched = watcher.last("DW.PREPARED")
+        assert other.last("DW.PREPARED") == other.last(f"DW.PREPARED {txn}") == "[]" and txn in watched and "secret" not in watched
+        says(at_a.last("DW.PREPARED"), txn, "secret")
+        at_a.expect(f"DW.COMMIT {txn}", "+OK")
+        at_b.expect(f"DW.COMMIT {txn}", "+OK")
     other.expect(f"DW.DECISION {txn} {decider} CONFIRM 1", "-NOPERM")
     await_("the refusal to send the password", lambda: f"does not list {address(a)}" in b.log())
     says(at_a.last("DW.PREPARED"), "unconfirmed 1 ")
@@ -151,10 +155,11 @@ def users_and_credentials(a, b):
     gone = f"{HOST}:{free_ports(1)[0]}"
     allowed.write_text(gone)
     Session(a.resp, "root", password).expect(f"ACL SETUSER bank-c on >{password} +@link", "+OK")
-    txn = at_b.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {gone} USER bank-c CREDENTIALS bank-a", "SET k 2")
-    at_a.prepare(f"{RISK} DECIDER {decider} 0 2", txn=txn)
-    at_a.expect(f"DW.COMMIT {txn}", "+OK")
-    at_b.expect(f"DW.COMMIT {txn}", "+OK")
+    with without_resolver():
+        txn = at_b.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {gone} USER bank-c CREDENTIALS bank-a", "SET k 2")
+        at_a.prepare(f"{RISK} DECIDER {decider} 0 2", txn=txn)
+        at_a.expect(f"DW.COMMIT {txn}", "+OK")
+        at_b.expect(f"DW.COMMIT {txn}", "+OK")
     allowed.write_text(guide_list)
     await_("the confirmation", lambda: at_a.last("DW.PREPARED") == at_b.last("DW.PREPARED") == "[]")
 
@@ -185,7 +190,7 @@ def a_refused_multi_runs_nothing(a1, a2):
 
     waiting = Session(router, "app", "secret")
     waiting.expect("MULTI", "-NOPERM")
-    dabbawal("switchover", a1.resp, a2.resp)
+    dabbawal("switchover", a1.resp, a2.resp, "--timeout", "30s")
     await_("the router to follow", lambda: Session(router).last("SET moved 1") == "+OK")
     waiting.expect("INCR alone", "-ERR nothing was done")
     half_sent.expect("INCR alone", "-NOPERM")
@@ -202,6 +207,7 @@ def a_refused_multi_runs_nothing(a1, a2):
     assert Session(a2.resp).last("MULTI", "AUTH app secret", "INCR alone", "EXEC", "GET alone") == "$-1"
 
 
+@clock.controlled()
 def users_are_kept_apart(node):
     admin = Session(node.start("--mode", "async").resp)
     for user in ("default", "anna on >secret ~a:* +@all", "ben on >secret ~* +@all", "olga on >secret +@admin"):
@@ -213,7 +219,8 @@ def users_are_kept_apart(node):
     txn = ben.prepare(RISK, "SET a:1 1", "HSET b:private field 2")
     admin.expect("DW.MERGE NAME here", "+OK")
     visible = anna.last("DW.PREPARED") + anna.last(f"DW.PREPARED {txn}")
-    visible += Session(node.resp, "olga", "secret").last(f"DW.LINK ADD other {address(node)} PREFIX b:")
+    with clock.slowed():  # the check of existing keys gives up after 2 seconds
+        visible += Session(node.resp, "olga", "secret").last(f"DW.LINK ADD other {address(node)} PREFIX b:")
     says(visible, txn, "a:1", "nothing was linked")
     assert "private" not in visible + anna.last("DW.STATUS") + node.page("/events")
     ben.expect(f"DW.ABORT {txn}", "+OK")
@@ -238,15 +245,17 @@ def the_guide_aborts_after_a_refused_prepare(a1, a2, b):
         assert a1.redis.keys() == b.redis.keys() == [] and listed(a1) == listed(b) == []
 
 
+@clock.controlled()
 def an_operator_gives_the_addresses_of_a_replaced_decider(moved, b):
     c, at_decider = Session(b.start("--mode", "async").resp), Session(moved.start("--mode", "async").resp)
     decider = at_decider.cluster()
     dabbawal("declare-copy", moved.resp)  # it then finishes an empty transaction only if it has made the id
     with socket.socket() as refusing:
         refusing.bind((HOST, 0))
-        txn = at_decider.prepare(f"{RISK} DECIDER {decider} 0 2")
-        c.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {HOST}:{refusing.getsockname()[1]}", "SET k 1", txn=txn)
-        at_decider.expect(f"DW.COMMIT {txn}", "+OK")
+        with without_resolver():
+            txn = at_decider.prepare(f"{RISK} DECIDER {decider} 0 2")
+            c.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {HOST}:{refusing.getsockname()[1]}", "SET k 1", txn=txn)
+            at_decider.expect(f"DW.COMMIT {txn}", "+OK")
         await_("the status to name the transaction", lambda: b.status()["prepared"]["oldest_id"] == txn)
         run_guide(GIVE_ADDRESSES, moved, b, decider=decider, options=RISK)
         await_nothing_listed(moved, b)
@@ -279,10 +288,12 @@ def healthy_deciders_are_found(a1, a2, a3, b):
         b.stop()
 
 
+@clock.controlled()
 def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     start_sync(a1, a2, a3)
     start_sync(b1, b2, b3)
-    assert run_guide(TRANSFER, a1, b1) == "committed\nOK\n"
+    with without_resolver():
+        assert run_guide(TRANSFER, a1, b1) == "committed\nOK\n"
     assert (a1.redis.get("alice"), b1.redis.get("bob")) == (b"-10", b"10")
     await_nothing_listed(a1, b1)
 
@@ -290,11 +301,12 @@ def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     a, b, watcher = Session(port), Session(b1.resp), Session(port)
     decider = a.cluster()
     second = f"DECIDER {decider} 1 2 REMOTES {address(a1, b2, a2, a3)}"  # b2 is a mistake, which the resolver must pass over
-    undecided, decided = (b.prepare(second, f"SET {key} 1") for key in ("undecided", "decided"))
-    b.prepare(second, "SET unknown-to-a 1")
-    a.prepare(f"DECIDER {decider} 0 2", "SET decided 1", txn=decided)
-    a.expect(f"DW.COMMIT {decided}", "+OK")
-    a.prepare(f"DECIDER {decider} 0 2", "SET undecided 1", txn=undecided)
+    with without_resolver():
+        undecided, decided = (b.prepare(second, f"SET {key} 1") for key in ("undecided", "decided"))
+        b.prepare(second, "SET unknown-to-a 1")
+        a.prepare(f"DECIDER {decider} 0 2", "SET decided 1", txn=decided)
+        a.expect(f"DW.COMMIT {decided}", "+OK")
+        a.prepare(f"DECIDER {decider} 0 2", "SET undecided 1", txn=undecided)
     own = a.prepare("", "SET own 1")
     watcher.expect("WATCH own", "+OK")
     new_a, new_b = kill_and_promote(a1, a2, a3), kill_and_promote(b1, b2, b3)

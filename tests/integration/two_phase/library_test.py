@@ -1,6 +1,7 @@
 """Tests dw_commit_across with real daemons, through the Python package, and the example for PostgreSQL."""
 # test: lua
 
+import concurrent.futures
 import contextlib
 import glob
 import multiprocessing
@@ -17,6 +18,7 @@ import unittest
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from clusters import address, await_nothing_listed, guide_blocks, listed, start_sync
 from nodes import Router, faked_clock, kill_and_promote, run
 from processes import HOST, PATIENCE_S, await_, free_ports
@@ -209,6 +211,7 @@ def engines_remotes_and_refusals(one, two, replaced):
     assert outcome and two.redis.get("late") == b"1"
 
 
+@clock.controlled()
 def participants_learn_the_nodes_behind_a_router(a1, a2, b):
     start_sync(a1, a2)
     b.start("--mode", "async")
@@ -216,18 +219,15 @@ def participants_learn_the_nodes_behind_a_router(a1, a2, b):
     holder = a1.redis.execute_command("DW.TOKEN")  # its lock keeps the transfer prepared in the other cluster
     a1.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("EVAL", "redis.call('SET', 'k', 0)", 0).execute_command(
         "DW.PREPARE", holder).execute()
+    clock.skip(0.002)  # a prepare waits only for an id from an earlier millisecond
     source, target = dabbawal.Remote(f"{HOST}:{port}", **PATIENT), dabbawal.Remote(address(b), **PATIENT)
     source.queue("SET", "k", 1)
-
-    def commit():
-        with contextlib.suppress(dabbawal.Error):  # on a busy machine, the resolver may abort it first
-            dabbawal.commit_across([source, target], accept_risk=True, **PATIENT)
-
-    caller = threading.Thread(target=commit)
-    caller.start()
-    entry, = await_("the prepare", lambda: listed(b))
-    a1.redis.execute_command("DW.ABORT", holder)
-    caller.join()
+    with clock.slowed(), concurrent.futures.ThreadPoolExecutor() as pool:  # the resolver would abort it after 5 seconds
+        commit = pool.submit(dabbawal.commit_across, [source, target], accept_risk=True, **PATIENT)
+        entry, = await_("the prepare", lambda: listed(b))
+        a1.redis.execute_command("DW.ABORT", holder)
+        commit.result()
+    assert a1.redis.get("k") == b"1"
     assert entry["remotes"] == f"{HOST}:{port},{address(a1, a2)}", entry
 
 

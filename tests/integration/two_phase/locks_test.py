@@ -6,9 +6,10 @@ import select
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import dabbawal
 from processes import PATIENCE_S, await_
-from scenes import play, refusal, says
+from scenes import play, refusal, says, time_out_at_lock
 
 
 def prepare(client, *commands):
@@ -25,11 +26,7 @@ def send(node, *commands):
     return node.connect().send(*(command.split() for command in commands))
 
 
-def locked_out(write, *arguments, **options):
-    """Returns the error. On a busy machine, a short timeout can pass in the queue, before the write meets the lock."""
-    return await_("a write to meet the lock", lambda: "timed out in the queue" not in (error := write(*arguments, **options)) and error)
-
-
+@clock.controlled()
 def every_write_waits_and_then_fails(node):
     r = node.start("--mode", "async", "--ack-timeout", "60s").redis
     r.mset({"read": 1, "free": 1})
@@ -42,13 +39,13 @@ def every_write_waits_and_then_fails(node):
     for command in ("SET new 1", "SET read 1 EX 100", "MSET x 1 new 1", "INCR read", "DEL read", "EXPIRE read 1", "HDEL large 7",
                     "RENAME free new", "RENAME large x", "COPY free new", "MOVE read 2", "BLPOP queue 0", "XADD stream * b 2",
                     "FLUSHDB", "FLUSHALL"):
-        says(locked_out(refusal, r, *command.split()), "nothing was written", txn)
-    says(locked_out(refusal, r, "SET", "new", "x" * (4 << 20)), txn)
-    says(locked_out(refusal, r, "EVAL", "return redis.call('INCR', 'read')", 0), txn)
-    says(locked_out(refusal, node.client(db=1), "MOVE", "new", 0), txn)
+        says(time_out_at_lock(node, refusal, r, *command.split()), "nothing was written", txn)
+    says(time_out_at_lock(node, refusal, r, "SET", "new", "x" * (4 << 20)), txn)
+    says(time_out_at_lock(node, refusal, r, "EVAL", "return redis.call('INCR', 'read')", 0), txn)
+    says(time_out_at_lock(node, refusal, node.client(db=1), "MOVE", "new", 0), txn)
     source = pathlib.Path(node.processes.dir, "load.jsonl")
     source.write_text('{"key": "new", "value": "loaded"}\n')
-    says(locked_out(dabbawal, "load", node.resp, source, code=1), txn, "1 refused")
+    says(time_out_at_lock(node, dabbawal, "load", node.resp, source, code=1), txn, "1 refused")
     r.config_set("ack-timeout", "60s")
     assert node.client(db=1).flushdb() and r.get("read") == b"1" and r.dbsize() == 4
     assert "prepared-value" not in dabbawal("export", node.resp, "--format", "jsonl")
@@ -57,7 +54,7 @@ def every_write_waits_and_then_fails(node):
 
     txn = prepare(r, "FLUSHDB", "SET only 1")
     r.config_set("ack-timeout", "20ms")
-    says(locked_out(refusal, r, "SET", "anything", 1), txn)
+    says(time_out_at_lock(node, refusal, r, "SET", "anything", 1), txn)
     r.config_set("ack-timeout", "60s")
     r.execute_command("DW.COMMIT", txn)
     assert r.keys() == [b"only"]
@@ -65,7 +62,7 @@ def every_write_waits_and_then_fails(node):
     dabbawal("merge", "name", node.resp, "here")
     txn = prepare(r, "SET only 2")
     r.config_set("ack-timeout", "20ms")
-    says(dabbawal("link", "add", node.resp, "other", node.resp, code=1), "certainly not done", txn)
+    says(time_out_at_lock(node, dabbawal, "link", "add", node.resp, "other", node.resp, code=1), "certainly not done", txn)
 
 
 def waiting_writes_continue_in_order(node):
