@@ -18,14 +18,15 @@
 #define CHOSEN_BYTES (4u << 20)
 #define MS 1000000ull
 #define COLLECT_EVERY_NS (10000 * MS)
-#define COLLECT_IDLE_FACTOR 50u /* the pause after a pass is also this many times its length */
+#define COLLECT_IDLE_FACTOR 50u    /* the pause after a pass is also this many times its length */
+#define LONGEST_STEP_NS (100 * MS) /* a longer step has waited, for followers or in a frozen process */
 #define RETRY_NS (200 * MS)
 
 /* If `writing` is set, the write in progress owns the other fields; otherwise the sweep's job does. */
 struct merge_upkeep {
   atomic_bool writing, collect_soon;
   atomic_uint_fast64_t settings_lsn; /* of a change of the settings that `state` may lack, or 0 */
-  uint64_t epoch, next_ns, pass_began_ns;
+  uint64_t epoch, next_ns, pass_began_ns, pass_steps;
   uint64_t noted_epoch; /* of the last merge_note_primary */
   uint64_t collected;   /* the progress_hash when the last pass began, or 0 if another pass is needed */
   struct merge_state state;
@@ -255,9 +256,11 @@ static void finish_step(dw_engine *e, int rc) {
   u->from = u->next;
   u->next = from;
   u->from_slots = u->next_slots;
+  u->pass_steps++;
   if (u->adopting && !u->from.len) u->database++;
   if (!u->at_end) return;
-  if (!u->adopting) u->next_ns = now + greatest(COLLECT_EVERY_NS, (now - u->pass_began_ns) * COLLECT_IDLE_FACTOR);
+  const uint64_t worked_ns = least(now - u->pass_began_ns, u->pass_steps * LONGEST_STEP_NS);
+  if (!u->adopting) u->next_ns = now + greatest(COLLECT_EVERY_NS, worked_ns * COLLECT_IDLE_FACTOR);
   u->adopting = false;
 }
 
@@ -359,6 +362,7 @@ static bool begin_step(struct merge_upkeep *u, uint64_t now) {
   if (!u->state.any_linked || (progress == u->collected && !changes_progress(u))) return false;
   u->collected = progress;
   u->pass_began_ns = now;
+  u->pass_steps = 0;
   return true;
 }
 

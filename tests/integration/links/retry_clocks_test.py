@@ -13,9 +13,7 @@ from scenes import play, says
 
 
 def await_correction(node, count):
-    """Waits until a new token works, which needs the node's next upkeep, 10 seconds after the last.
-
-    The steps are small, because the pause after an upkeep is at least 50 times its duration."""
+    """Waits until a new token works, which needs the node's next upkeep, 10 seconds after the last."""
     def works():
         clock.skip(0.2)
         return once(node, own_token(), "INCR", "count") == count

@@ -68,14 +68,17 @@ static void lose_commits(int i) {
 
 static atomic_uint_fast64_t clock_ahead_ms;
 
+static atomic_uint_fast64_t stall_ms, stalled_ms; /* each reading of the wall clock takes stall_ms */
+
 static uint64_t wall_ns(struct env *env) {
+  stalled_ms += stall_ms;
   return env_posix()->ops->wall_ns(env) + clock_ahead_ms * 1000000u;
 }
 
 static _Thread_local uint64_t passed_ms; /* other threads would sleep for that long */
 
 static uint64_t mono_ns(struct env *env) {
-  return env_posix()->ops->mono_ns(env) + passed_ms * 1000000u;
+  return env_posix()->ops->mono_ns(env) + (passed_ms + stalled_ms) * 1000000u;
 }
 
 static void write_with(int i, write_decide_fn decide, void *arg) {
@@ -109,7 +112,7 @@ static void start(void) {
   ops.wall_ns = wall_ns;
   ops.mono_ns = mono_ns;
   config.env = &env;
-  clock_ahead_ms = 0;
+  clock_ahead_ms = stalled_ms = 0;
   streams = false;
   for (int i = 0; i < CLUSTERS; i++) {
     open_cluster(i);
@@ -243,16 +246,20 @@ static int hset(int i, const char *key, const char *name, const char *val) {
   return dw_hash_put(engines[i], NULL, NULL, TEXT(key), &(dw_field){{TEXT(name)}, {TEXT(val)}}, 1, NULL, NULL);
 }
 
-/* Returns the number of merge records, after asking for garbage collection. Sets *bytes to their size. */
-static size_t records(int i, size_t *bytes) {
+/* Returns the number of merge records. Sets *bytes to their size. */
+static size_t count_records(int i, size_t *bytes) {
   dw_iter *it;
   size_t count = 0, n, total = 0;
-  merge_collect_soon(engines[i]);
   OK(engine_iter(engines[i], NULL, NS_MERGE_STATE, NULL, true, &it));
   for (dw_iter_seek_first(it); dw_iter_valid(it); dw_iter_next(it), count++, total += n) dw_iter_value(it, &n);
   dw_iter_destroy(it);
   if (bytes) *bytes = total;
   return count;
+}
+
+static size_t records(int i, size_t *bytes) {
+  merge_collect_soon(engines[i]);
+  return count_records(i, bytes);
 }
 
 static int describe(void *text, const dw_conflict *c) {
@@ -731,6 +738,24 @@ START_TEST(a_write_after_a_lost_loser_ends_the_same_everywhere) {
   IS(B, "xp", "b");
   pull_new_writes(B, A);
   everywhere("xp", "c");
+}
+END_TEST
+
+static size_t records_a_second_later(int i) {
+  stalled_ms += 1000;
+  sweep_wake(engines[i]);
+  return count_records(i, NULL);
+}
+
+START_TEST(a_stall_during_a_collection_does_not_put_off_the_next_one) {
+  for (int round = 0; round < 2; round++) {
+    OK(set(A, "x1", "v"));
+    OK(del(A, "x1"));
+    exchange();
+    stall_ms = round ? 0 : HOUR_MS;
+    AWAIT("the tombstone to go", records_a_second_later(A) == 0);
+    stall_ms = 0;
+  }
 }
 END_TEST
 
@@ -1494,6 +1519,7 @@ int main(void) {
   tcase_add_test(t, an_erasure_just_after_a_new_rule_removes_the_value_that_is_still_shown);
   tcase_add_test(t, a_new_home_removes_the_record_of_a_key_that_expired_during_the_move);
   tcase_add_test(t, a_write_after_a_lost_delete_ends_the_same_everywhere);
+  tcase_add_test(t, a_stall_during_a_collection_does_not_put_off_the_next_one);
   tcase_add_test(t, a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away);
   tcase_add_loop_test(t, a_persist_that_arrives_after_the_records_are_dropped_is_logged, 0, 2);
   tcase_add_test(t, a_snapshot_skips_the_folded_sums_of_retired_origins);
