@@ -137,8 +137,11 @@ def a_sanitizer_report_of_a_daemon_fails_its_test():
 
 
 def a_deadlock_ends_with_the_stacks_of_all_processes():
-    root = with_tests({"release": {"stuck": "sleep 1001 & sleep 1002"}}, gdb="echo stack of $8")
-    done = dw(root, "test", "--release", "stuck", DW_DEADLOCK_SECONDS="1")
+    root = with_tests({"release": {"stuck": "sleep 1001 & sleep 1002 & : >$FORKED; wait"}}, gdb="echo stack of $8")
+    # The runner's clock nearly stands still until the shell has started its children.
+    (root / "sitecustomize.py").write_text("import os, time\nreal, start = time.monotonic, time.monotonic()\n"
+                                           "time.monotonic = lambda: real() if os.path.exists(os.environ['FORKED']) else start + (real() - start) / 100\n")
+    done = dw(root, "test", "--release", "stuck", DW_DEADLOCK_SECONDS="1", PYTHONPATH=str(root), FORKED=f"{root}/forked")
     assert done.stdout.endswith("\n0 passed, 1 failed\n") and "FAILED (deadlock" in done.stdout, done.stdout
     assert "sleep 1001" in done.stdout and "sleep 1002" in done.stdout and done.stdout.count("stack of ") >= 2, done.stdout
 

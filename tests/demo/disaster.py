@@ -53,10 +53,11 @@ def set_up(sites):
     for site in MAIN, RECOVERY, THIRD:
         say(f"{site:10} " + ", ".join(f"{'node' if server in sites.nodes else 'etcd'} {server.name}" for server in sites.at(site)))
     say(f"etcd's leader is in {MAIN}, which is the slowest case")
-    say("the nodes use their default timeouts; etcd's election timeout is 500 ms, to suit the link")
-    operate("cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue")
+    say("region-timeout is 5 s, so that a pause of this machine does not count as the loss of a site")
+    say("the nodes' other timeouts have their defaults; etcd's election timeout is 500 ms, to suit the link")
+    operate("cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue", "region-timeout=5s")
     if (primary := sites.await_protection("full")).site != MAIN:  # on a busy machine, the first primary can lose its lease
-        operate("switchover", primary, sites.nodes[0])
+        operate("switchover", primary, sites.nodes[0], "--timeout", "30s")
     show_protection(sites, "full")
 
     step(f"2. Load: {WRITERS_PER_SITE} clients at each site write whenever their site has the primary")
@@ -93,7 +94,7 @@ def fail_back(sites):
     primary = sites.await_followers(3)
     sites.await_writes(RECOVERY)
     before = len(sites.acknowledged())
-    operate("switchover", primary, sites.nodes[0])
+    operate("switchover", primary, sites.nodes[0], "--timeout", "30s")
     sites.await_writes(MAIN)
     replies = [replied for _, _, replied in sites.acknowledged()[before - 1:]]
     say(f"writes paused for {max(b - a for a, b in itertools.pairwise(replies)):.1f} s")

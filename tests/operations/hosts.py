@@ -8,6 +8,7 @@ matches any text, and a space matches any run of whitespace. `#> (exit code N)` 
 A read-only command is retried until its output matches.
 """
 
+import concurrent.futures
 import contextlib
 import functools
 import glob
@@ -71,6 +72,22 @@ def commands_of(block):
         elif line and not line.startswith("#"):
             commands.append(Command(line))
     return commands
+
+
+def with_patience(text):
+    """Without --timeout, a change of roles waits only 2.5 seconds for the other nodes."""
+    return re.sub(r"\bdabbawal (promote|switchover) (?!.*--timeout)", r"\g<0>--timeout 30s ", text)
+
+
+@contextlib.contextmanager
+def meanwhile(function, *arguments):
+    """Runs the function in another thread, and waits for it at the end of the block."""
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        call = pool.submit(function, *arguments)
+        try:
+            yield
+        finally:
+            call.result()
 
 
 def stands_still(pid):
@@ -170,7 +187,7 @@ class Site(Processes):
     def shell(self, text):
         """The exit code and all that is printed. Variables that are exported, functions and the directory stay for the next one."""
         state = f"{self.dir}/shell"
-        script = f". {state}; set -e -o pipefail\n{self.as_run(text)}\n{{ declare -px; declare -f; echo \"cd '$PWD'\"; }} >{state}"
+        script = f". {state}; set -e -o pipefail\n{self.as_run(with_patience(text))}\n{{ declare -px; declare -f; echo \"cd '$PWD'\"; }} >{state}"
         done = subprocess.run(["bash", "-c", script], env=self.env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, errors="replace", timeout=2 * PATIENCE_S, check=False)
         return done.returncode, self.as_shown(done.stdout)

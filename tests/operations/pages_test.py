@@ -17,9 +17,10 @@ import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from hosts import Site
+import clock
+from hosts import Site, meanwhile
 from processes import await_
-from scenes import SOURCE, skip
+from scenes import BUILD, SOURCE, skip
 
 DATA = "/var/lib/dabbawal/shop"
 CONF = "/etc/dabbawal/shop.conf"
@@ -120,19 +121,29 @@ def follower_behind(site, page):
     page.run("A follower is not replicating")
 
 
+@clock.controlled()
 def writes_in_doubt(site, page):
     def hang(number):
         for host in "db2", "db3":
             site.signal(host, number)
 
-    def write_in_doubt(key):
+    def time_out_once_logged(write, *arguments):
         site.await_followers("db1", 2)
         hang(signal.SIGSTOP)
-        site.do(f"cli db1 SET {key} paid\n#> INDOUBT ...")
+        with contextlib.ExitStack() as running, clock.stopped():
+            before = site.status("db1")["written_lsn"]
+            running.enter_context(meanwhile(write, *arguments))
+            await_("the write to be logged", lambda: site.status("db1")["written_lsn"] > before)
+            clock.skip(1)
 
-    site.do("dabbawal config db1:6400 ack-timeout=1s")  # until it is killed
-    hang(signal.SIGSTOP)
-    page.run("Resolve writes in doubt")
+    def write_in_doubt(key):
+        time_out_once_logged(site.do, f"cli db1 SET {key} paid\n#> INDOUBT ...")
+
+    # Only db1 gets the controlled clock and the short timeout, until it is killed.
+    site.env.update(DW_CLOCK=os.environ["DW_CLOCK"], CLOCK_LIBRARY=f"{BUILD}/tests/libdwclock.so")
+    site.do("LD_PRELOAD=$CLOCK_LIBRARY ssh db1 systemctl restart dabbawal@shop")
+    site.do("dabbawal config db1:6400 ack-timeout=1s")
+    time_out_once_logged(page.run, "Resolve writes in doubt")
     lsn = site.status("db1")["written_lsn"]
     hang(signal.SIGCONT)
     page.run("Restore replication", {"4711": lsn})
@@ -336,7 +347,7 @@ def main():
         missing = pages - set(re.findall(r"\(([a-z-]+)\.md", index.read()))
     assert not missing, f"docs/operations/README.md does not lead to {missing}"
 
-    with Site("ops") as site, small_disk(site.path("db1", "/var/lib/dabbawal")):
+    with Site("ops") as site, contextlib.chdir(site.dir), small_disk(site.path("db1", "/var/lib/dabbawal")):
         site.set_up_cluster()
         with site.page("operations/README.md") as page:
             page.run_rest()

@@ -15,8 +15,10 @@ import pathlib
 import re
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 import hosts
 from nodes import dabbawal, execute
 from processes import await_
@@ -24,7 +26,8 @@ from scenes import play, says
 from sites import MAIN, RECOVERY, THIRD, Sites
 
 REAL = "--real" in sys.argv
-QUICK_OPTIONS = "--heartbeat=100ms", "--lease-ttl=30s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0"
+QUICK_OPTIONS = "--heartbeat=100ms", "--peer-timeout=60s", "--lease-ttl=60s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0"
+REGION_TIMEOUT_S = 10
 BLOCKS = dict(hosts.Page(None, "operations/two-sites.md").left)
 
 
@@ -40,7 +43,7 @@ class Cluster(Sites):
         for node in self.nodes:
             text = text.replace(f"{node.name}:6400", node.far_client).replace(f"cli {node.name}", f"redis-cli -p {node.resp}")
         text = text.replace("e3:2379", self.etcd[-1].far_client) if self.etcd else text
-        done = execute("bash", "-ec", text, stderr=subprocess.STDOUT)
+        done = execute("bash", "-ec", text if REAL else hosts.with_patience(text), stderr=subprocess.STDOUT)
         return done.returncode, done.stdout
 
     def follow_guide(self, heading, db3=None):
@@ -51,6 +54,8 @@ class Cluster(Sites):
     def set_up(self, continues):
         self.start_all()
         self.follow_guide("Require both sites")
+        if not REAL:
+            dabbawal("cluster", "set", self.db1.far_client, f"region-timeout={REGION_TIMEOUT_S}s")
         if continues:
             self.follow_guide("Choose wait or continue")
         self.start_writers(1)
@@ -60,6 +65,12 @@ class Cluster(Sites):
         if REAL and self.etcd and all(member.is_running() for member in self.etcd):
             self.move_etcd_leader(site)
         super().lose(site, silent=REAL)
+
+    def pass_region_timeout(self):
+        """It takes several steps, because a returning region starts over if a write waits for half of the timeout."""
+        for _ in range(0 if REAL else 4):
+            time.sleep(0.1)
+            clock.skip(REGION_TIMEOUT_S / 4)
 
     def await_primary_in(self, site):
         return await_(f"a primary in {site}", lambda: next((n for n in self.nodes if n.site == site and n.is_primary()), None))
@@ -78,12 +89,15 @@ class Cluster(Sites):
     def go_back(self):
         primary = self.await_followers(3)
         if primary is not self.db1:
+            if primary.status()["regions"]["protection"] != "full":
+                self.pass_region_timeout()
             self.await_protection("full")
             self.follow_guide("The way back", primary)
         self.await_writes(MAIN, 5)
         self.assert_nothing_lost()
 
 
+@clock.controlled()
 def continue_without_either_site():
     with Cluster() as c:
         c.set_up(continues=True)
@@ -96,11 +110,13 @@ def continue_without_either_site():
         c.go_back()
         c.await_protection("full")
         c.lose(RECOVERY)
+        c.pass_region_timeout()
         c.await_protection("reduced")
         c.follow_guide("The recovery site")
         c.assert_nothing_lost()
 
 
+@clock.controlled()
 def wait_for_either_site():
     with Cluster() as c:
         c.set_up(continues=False)
@@ -116,10 +132,12 @@ def wait_for_either_site():
         c.go_back()
 
 
+@clock.controlled()
 def lose_the_second_site():
     with Cluster() as c:
         c.set_up(continues=True)
         c.wan.cut(MAIN, RECOVERY)
+        c.pass_region_timeout()
         c.await_protection("reduced")
         c.await_writes(MAIN, 5)
         Sites.lose(c, MAIN, silent=REAL)  # etcd's leader cannot be moved while the link is cut
@@ -136,6 +154,7 @@ def lose_the_second_site():
         assert list(pathlib.Path(c.dir).glob("db1/diverged/*.blocks"))
 
 
+@clock.controlled()
 def lose_etcd():
     with Cluster() as c:
         c.set_up(continues=True)
@@ -145,12 +164,15 @@ def lose_etcd():
         c.await_writes(MAIN, 5)
         c.lose(THIRD)
         c.lose(MAIN)
-        c.follow_guide("The third site or etcd")
+        with hosts.meanwhile(lambda: c.follow_guide("The third site or etcd")):
+            c.db3.await_log("starting promotion")
+            clock.skip(0 if REAL else 3)  # the promotion waits this long for etcd
         c.restore(THIRD)
         c.await_writes(RECOVERY, 5)
         c.assert_nothing_lost()
 
 
+@clock.controlled()
 def run_without_etcd():
     with Cluster(etcd=False) as c:
         c.set_up(continues=False)

@@ -1,6 +1,7 @@
 """Calls each part of the Python package, and compares its declarations with the C headers."""
 
 import asyncio
+import contextlib
 import copy
 import ctypes
 import dataclasses
@@ -419,17 +420,33 @@ class Clusters(Case):
             self.assertEqual((remote.call("INCRBY", "n", 5), remote.call("GET", "x"), db["n"]), (b"5", None, b"5"))
         self.assertRaisesRegex(d.Invalid, "no-such", self.open, "other", d.Server, no_such=1)
 
+    def time_out_blocked_call(self, port):
+        """Returns the exception. The call runs in a new process, because only that can get a controlled clock."""
+        import clock  # it needs the daemons, which the test of the wheel does without
+        program = f"""if True:
+            import dabbawal, pickle, sys
+            with dabbawal.Remote("{HOST}:{port}", timeout_ms={WAIT_MS}) as remote:
+                try:
+                    remote.call("BLPOP", "empty", 0)
+                except dabbawal.Timeout as error:
+                    pickle.dump(error, sys.stdout.buffer)"""
+        with contextlib.chdir(self.root), clock.controlled(), Client(port) as client, \
+                subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as caller:
+            await_("the call to block", lambda: "blocked_clients:1" in client.call("INFO", "clients"))
+            clock.skip(WAIT_MS / 1000)
+            return pickle.load(caller.stdout)
+
     def test_changes_without_an_lsn_say_whether_they_are_in_doubt(self):
         db = self.server()
-        with d.Remote(f"{HOST}:{db.ports()[0]}", timeout_ms=3000) as remote:
-            with self.assertRaises(d.Timeout) as unanswered:
-                remote.call("BLPOP", "empty", 0)
+        unanswered = self.time_out_blocked_call(db.ports()[0])
+        self.assertIsInstance(unanswered, d.Timeout)
+        with d.Remote(f"{HOST}:{db.ports()[0]}", timeout_ms=WAIT_MS) as remote:
             db.stop()
             with self.assertRaises(d.Closed) as stopped:
                 db.policy_set("a", priority=d.POLICY_CRITICAL)
             with self.assertRaises(d.Invalid) as refused:
                 remote.call("MULTI")
-        errors = [pickle.loads(pickle.dumps(raised.exception)) for raised in (unanswered, stopped, refused)]
+        errors = [unanswered, *(pickle.loads(pickle.dumps(raised.exception)) for raised in (stopped, refused))]
         self.assertEqual([error.in_doubt for error in errors], [True, True, False])
 
     def test_backup_restore_and_encryption(self):

@@ -3,11 +3,13 @@ safe, and must fail after stopping one that it calls unsafe. The commands that i
 
 import json
 import os
-import re
+import pathlib
+import subprocess
 import sys
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Etcd, dabbawal, run, start_cluster, tool
 from processes import HOST, await_, eventually
 from scenes import PASSWORD, doctor, leave_in_doubt, play, pretender, refusal, says, with_status
@@ -32,6 +34,16 @@ def well(count, *words):
 
 def paste(command):
     return run("sh", "-c", command)
+
+
+def time_out_queries(are_left, *words):
+    """Runs the doctor, and lets its timeout expire when are_left(count) holds. count() returns the number of its running queries."""
+    command = ["dabbawal", "doctor", *map(str, words), "--timeout", "500ms"]
+    with clock.slowed(), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        children = pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children")
+        await_("only the unanswered queries to be left", lambda: are_left(lambda: len(children.read_text().split())))
+        clock.skip(0.5)
+        return process.communicate()[0], process.returncode
 
 
 def gone(primary, node_id):
@@ -63,7 +75,7 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
         assert report["code"] == NOT_SAFE
         return report["question"]["commands"]
     hand_over, again = eventually("an heir", lambda: doctor(n2.resp, "--restart", 1), has_advice)["question"]["commands"]
-    paste(hand_over)
+    paste(f"{hand_over} --timeout 30s")
     heir, other = (n2, n3) if hand_over.endswith(f":{n2.resp}") else (n3, n2)
     answer(SAFE, *again.split()[2:])
     says(paste(f"{again} --timeout 20s"), "SAFE to restart node n1.")
@@ -79,6 +91,7 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
     well(3, heir.resp)
 
 
+@clock.controlled()
 def a_primary_is_lost_with_a_write_in_doubt(n1, n2, n3):
     everybody = (n1.resp, n2.resp, n3.resp)
     start_cluster((n1, n2, n3), "--mode", "sync")
@@ -88,8 +101,8 @@ def a_primary_is_lost_with_a_write_in_doubt(n1, n2, n3):
     n2.freeze()
     n3.freeze()
     # To their primary both still stream.
-    says(eventually("the primary's answer", lambda: doctor(n1.resp, "--restart", 2, "--timeout", "500ms"), lambda r: r["code"] != 1)
-         ["question"]["why"], "depend on node n3")
+    report, _ = time_out_queries(lambda count: count() == 2, n1.resp, "--restart", 2, "--json")
+    says(json.loads(report)["question"]["why"], "depend on node n3")
     leave_in_doubt(n1)
     n2.kill()
     n3.kill()
@@ -104,7 +117,7 @@ def a_primary_is_lost_with_a_write_in_doubt(n1, n2, n3):
     n3.start()
     answer(NOT_SAFE, *everybody, "--restart", 3)
     promote = eventually("a command", lambda: found("no-primary", *everybody)["commands"], bool)[0]
-    paste(promote)
+    paste(f"{promote} --timeout 30s")
     heir = n2 if promote.endswith(f":{n2.resp}") else n3
     await_("writes", lambda: heir.status()["takes_writes"])
     heir.set("after", 1)
@@ -203,6 +216,7 @@ def with_tls_a_monitor_gets_into_all_nodes(n1, n2):
     says(dabbawal("doctor", n1.resp, code=1), "CRITICAL: No node responds.", "--tls-ca")
 
 
+@clock.controlled()
 def old_and_slow_nodes_are_findings(old, slow):
     first_release = {"role": "primary", "node_id": "1", "version": "0.1.0\033[2J", "writable": True, "mode": "sync", "acks": 1, "epoch": 1,
                      "followers": [{"node_id": "2", "state": "disconnected"}],
@@ -215,12 +229,11 @@ def old_and_slow_nodes_are_findings(old, slow):
         while True:  # until the doctor hangs up
             connection.sendall(b" ")
             time.sleep(0.05)
-    with pretender(old.resp, with_status(json.dumps(first_release).encode())), pretender(slow.http, drip):
-        said = eventually("the old node", lambda: tool("doctor", old.resp, slow.http, "--timeout", "500ms"), lambda r: r.returncode != 1)
-    assert said.returncode == 6, said
-    says(said.stdout, "CRITICAL: Node 1 rejects writes", "Node 2 is disconnected", "0.1.0?[2J (an older release", "Node 3: not checked")
-    # The query and its connection each have a timer, and either may expire first.
-    assert re.search(r"(did not answer|has not answered) within 0\.5 s", said.stdout), said
+    with pretender(old.resp, with_status(json.dumps(first_release).encode())), pretender(slow.http, drip) as heard:
+        said, code = time_out_queries(lambda count: len(heard) == 2 and count() == 1, old.resp, slow.http)
+    assert code == 6, said
+    says(said, "CRITICAL: Node 1 rejects writes", "Node 2 is disconnected", "0.1.0?[2J (an older release", "Node 3: not checked",
+         "did not answer within 0.5 s")
 
 
 def endless_lists_are_no_status(node):
@@ -234,10 +247,13 @@ def wrong_usage_asks_nobody(node):
         assert tool("doctor", *words).returncode == 2, words
 
 
+@clock.controlled()
 def a_first_start_logs_no_failure(n1, n2, n3):
-    start_cluster([n1, n2, n3], "--mode", "sync", *Etcd(n1.processes).start().node_flags())
-    await_("both followers", lambda: n1.log().count("has caught up") == 2)
-    alarming = [line for n in (n1, n2, n3) for line in n.log().splitlines() if " INFO " not in line or "disconnected" in line]
+    # A primary warns if its followers take 3 seconds to connect, and they probe its port if it renews its lease late.
+    with clock.slowed(10):
+        start_cluster([n1, n2, n3], "--mode", "sync", *Etcd(n1.processes).start().node_flags(), "--missed-renewals", 100)
+        await_("both followers", lambda: n1.log().count("has caught up") == 2)
+        alarming = [line for n in (n1, n2, n3) for line in n.log().splitlines() if " INFO " not in line or "disconnected" in line]
     assert not [line for line in alarming if "may drop a lease" not in line], alarming  # a real defect of old etcd versions
 
 

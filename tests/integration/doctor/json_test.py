@@ -9,6 +9,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Etcd, await_failover_ready, dabbawal
 from processes import HOST, await_, eventually
 from scenes import SOURCE, doctor, leave_in_doubt, play, pretender, with_status
@@ -54,6 +55,7 @@ def report(*words):
     return found
 
 
+@clock.controlled()
 def a_cluster_with_all_that_there_is(n1, n2, reader):
     folder = n1.processes.dir
     os.mkdir(f"{folder}/archive")
@@ -91,7 +93,7 @@ def a_fenced_node_with_a_certificate(n1, n2):
     n2.await_lsn("applied_lsn", n1.set("a", 1))
     await_failover_ready(n1, n2)
     n1.stop()
-    dabbawal("promote", n2.resp)
+    dabbawal("promote", n2.resp, "--timeout", "30s")
     eventually("the probe write", lambda: status(n2), lambda s: s["last_failover"]["verified"])
     n1.start()
     eventually("a command", lambda: status(n1), lambda s: any(f["commands"] for f in s["findings"]))

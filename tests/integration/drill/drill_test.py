@@ -7,8 +7,10 @@ import pathlib
 import signal
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import dabbawal, start_cluster
 from processes import HOST, PATIENCE_S, await_
 from scenes import PASSWORD, add_user, play
@@ -16,6 +18,8 @@ from sites import Etcd, Refused
 
 FAILED, REFUSED, INTERRUPTED = 1, 6, 130
 LONG = ("--hold=10m", "--deadline=1h")
+LEASE_S = 30
+REGION_TIMEOUT_S = 6  # a skip of 10 seconds could end a TLS handshake of the command
 
 
 def command(node, *words):
@@ -38,13 +42,32 @@ def start_regions(nodes, regions, *flags, own=lambda node: ()):
 
 
 def failover_flags(etcd):
-    """An isolated primary is replaced only when its lease has expired, so the lease is short."""
-    return *etcd.coordinator(), "--mode=sync", "--lease-ttl=3s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0"
+    return *etcd.coordinator(), "--mode=sync", f"--lease-ttl={LEASE_S}s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0"
+
+
+def await_step_down(primary):
+    """An isolated primary steps down after four fifths of its lease."""
+    clock.skip(LEASE_S * 4 / 5)
+    primary.await_status("the end of its lease", lambda status: status["fenced"] or status["role"] != "primary")
+
+
+def revoke_leases(etcd, *isolated):
+    """etcd keeps the real time, so a skip does not end a lease there. The first node is the primary."""
+    for node in reversed(isolated):
+        etcd.call("lease/revoke", ID=etcd.call("kv/range", key=f"/dabbawal/shop/members/{node.name[1:]}")["kvs"][0]["lease"])
+
+
+def pass_region_timeout():
+    """It takes several steps, because a returning region starts over if a write waits for half of the timeout."""
+    for _ in range(4):
+        time.sleep(0.1)
+        clock.skip(REGION_TIMEOUT_S / 4)
 
 
 class Drill:
     def __init__(self, processes, *words):
-        self.process = subprocess.Popen(["dabbawal", "drill", *words, "--json"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        real_time = {name: value for name, value in os.environ.items() if name != "DW_CLOCK"}  # a skip would end its requests
+        self.process = subprocess.Popen(["dabbawal", "drill", *words, "--json"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=real_time)
         processes.running.append(self.process)
 
     def await_event(self, text):
@@ -116,11 +139,13 @@ def a_switchover_without_etcd(n1, n2, processes):
     assert "ended early" in report["reasons"][0] and report["rpo_ms"] is None and is_undone(nodes), report
 
 
+@clock.controlled()
 def regions_with_tls_and_users(n1, n2, n3, processes):
     dabbawal("certs", "init")
     for name in "n1", "n2", "n3":
         dabbawal("certs", "node", name, HOST)
-    nodes = start_regions((n1, n2, n3), ("main", "main", "far"), *failover_flags(Etcd(processes).start()),
+    etcd = Etcd(processes).start()
+    nodes = start_regions((n1, n2, n3), ("main", "main", "far"), *failover_flags(etcd),
                           own=lambda node: (f"--tls-dir=certs/node-{node.name}",))
     for user, *rules in ("root", "+@all", "~*"), ("viewer", "+@monitor"), ("operator", "+@admin"):
         add_user(n1, user, *rules)
@@ -128,7 +153,7 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
     main, far = ("region", n3.address, "main"), ("region", "./n1", "far")
 
     await_verdict(processes, main, "set ack-regions=1")
-    dabbawal("cluster", "set", "./n1", "ack-regions=1", "region-timeout=1s")
+    dabbawal("cluster", "set", "./n1", "ack-regions=1", f"region-timeout={REGION_TIMEOUT_S}s")
     await_verdict(processes, far, "on-region-loss is wait")
     dabbawal("cluster", "set", "./n1", "on-region-loss=continue")
     await_verdict(processes, main)
@@ -136,7 +161,12 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
         report = Drill(processes, *main, f"--user={user}").report(FAILED)
         assert reason in report["reasons"][0] and report["restored"] is None and is_undone(nodes), report
 
-    report = Drill(processes, *main, "--hold=0", "--max-rto=1m").report()
+    drill = Drill(processes, *main, "--hold=0", "--max-rto=1m", "--deadline=1h").await_event("isolated n2")
+    revoke_leases(etcd, n1, n2)
+    drill.await_event("waiting for the original state")
+    n3.await_followers(2, counting=False)
+    pass_region_timeout()
+    report = drill.report()
     assert report["isolated"] == ["n1", "n2"] and report["primary_during_fault"] == "n3" and report["probes_lost"] == 0, report
     assert n3.status()["coordinator"]["failovers"] >= 1
     assert n1.status()["regions"]["reason"] != "out-of-sync" and is_undone(nodes)
@@ -149,16 +179,20 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
         assert ("failover-limit" in [f["finding"] for f in n1.status()["findings"]]) == (limit == 1)
 
     await_verdict(processes, far)
-    drill = Drill(processes, *far, *LONG)
+    drill = Drill(processes, *far, *LONG).await_event("isolated n3")
+    pass_region_timeout()
     await_("reduced protection", lambda: n1.status()["regions"]["reason"] == "out-of-sync")
     assert "cut off from the other nodes" in dabbawal("status", "./n3")
     drill.process.send_signal(signal.SIGINT)
+    n3.await_lsn("durable_lsn", n1.status()["written_lsn"])
+    pass_region_timeout()
     assert drill.report(INTERRUPTED)["restored"] and n1.status()["regions"]["reason"] != "out-of-sync" and is_undone(nodes)
     await_("full protection", lambda: n1.status()["regions"]["protection"] == "full")
     for name in "DABBAWAL_USER", "DABBAWAL_PASSWORD", "DABBAWAL_TLS_CA":
         del os.environ[name]
 
 
+@clock.controlled()
 def a_killed_command_and_real_failures(n1, n2, n3, processes):
     etcd = Etcd(processes).start()
     nodes = start_regions((n1, n2, n3), "aaa", *failover_flags(etcd))
@@ -172,12 +206,17 @@ def a_killed_command_and_real_failures(n1, n2, n3, processes):
     assert command(n2, "CONFIG", "SET", "max-failovers-per-hour", 10) == "OK"
     await_verdict(processes, failover)
 
-    Drill(processes, *failover, "--hold=4s", "--deadline=5s").await_event("isolated n1").process.kill()
+    Drill(processes, *failover, "--hold=30s", "--deadline=40s").await_event("isolated n1").process.kill()
+    await_step_down(n1)
+    revoke_leases(etcd, n1)
+    await_("another primary", lambda: n2.ok("/primary") or n3.ok("/primary"))
+    clock.skip(40 - LEASE_S * 4 / 5)
     await_("the nodes to undo the drill", lambda: is_undone(nodes))
     audited(n1, "the deadline has passed")
 
     await_verdict(processes, failover)
     drill = Drill(processes, *failover, *LONG).await_event("isolated n1")
+    await_step_down(n1)
     assert command(n1, "SET", "k", "v").startswith(("FENCED", "READONLY", "NOREPLICAS"))
     n3.kill()
     await_("writes without n3", lambda: command(n1, "SET", "dabbawal:drill:mine", "kept") == "OK")
@@ -186,7 +225,10 @@ def a_killed_command_and_real_failures(n1, n2, n3, processes):
     assert "n3 stopped answering" in report["reasons"][0] and report["restored"] and is_undone(nodes), report
 
     await_verdict(processes, failover)
-    drill = Drill(processes, *failover, *LONG).await_event("acknowledges writes")
+    drill = Drill(processes, *failover, *LONG).await_event("isolated n1")
+    await_step_down(n1)
+    revoke_leases(etcd, n1)
+    drill.await_event("acknowledges writes")
     n1.restart()
     report = drill.report(FAILED)
     assert "n1" in report["reasons"][0] and report["restored"] and report["probes_lost"] == 0 and is_undone(nodes), report

@@ -12,7 +12,8 @@ from pathlib import Path
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Etcd, Node, Router, dabbawal, run, tool
+import clock
+from nodes import Etcd, Node, Router, dabbawal, run
 from processes import PATIENCE_S, await_, eventually
 from scenes import BUILD, doctor, has_lua, play, says
 
@@ -61,22 +62,14 @@ def closes_on_exec(pid, port):
     return False
 
 
-def ends_with_handover(server, heir):
-    """A stopping primary skips a follower that does not respond within half a second. The server then starts again."""
-    def leads():
-        if server.status()["role"] != "primary":
-            tool("promote", server.resp)
-        status = server.status()
-        return status["role"] == "primary" and sum(f["state"] == "streaming" and f["counts"] for f in status["followers"]) == 2
-
-    await_("the server to lead two followers", leads)
-    server.stop()
-    if "has taken over as primary" in server.log()[server.log_start:] and heir.status()["role"] == "primary":
-        return True
-    server.embed("embedding_server_host")
-    return False
+def stop_with_handover(primary, heir, etcd):
+    """A stopping primary asks only a follower that etcd lists with data, and gives it half a second to respond."""
+    await_("the heir in etcd", lambda: etcd_key(etcd, f"members/{heir.name[1:]}").get("has_data"))
+    with clock.slowed():
+        primary.stop()
 
 
+@clock.controlled()
 def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     nodes = (library, server, daemon)
     etcd = Etcd(library.processes).start()
@@ -111,13 +104,13 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     library.embed("embedding_host")
     await_primary(library, "2 self=0 app=app-2")
     server.await_followers(2)
-    dabbawal("switchover", server.resp, daemon.resp)
+    dabbawal("switchover", server.resp, daemon.resp, "--timeout", "30s")
     for node in library, server:
         await_primary(node, "3 self=0 app=")
     daemon.await_followers(2)
     daemon.await_log("failover verified")  # its probe write must not overtake the promotion
     server.await_lsn("durable_lsn", daemon.status()["commit_lsn"])
-    dabbawal("promote", server.resp)
+    dabbawal("promote", server.resp, "--timeout", "30s")
     await_primary(library, "2 self=0 app=app-2")
     server.await_followers(2)
 
@@ -138,7 +131,9 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_("the new priority in etcd", lambda: etcd_key(etcd, "members/3").get("priority") == "100")
     server.await_followers(1)
     library.embed("embedding_host")
-    await_("a handover", lambda: ends_with_handover(server, daemon))
+    server.await_followers(2)
+    stop_with_handover(server, daemon, etcd)
+    says(server.log()[server.log_start:], "has taken over as primary")
     keys = acknowledged(library, server)
     assert daemon.status()["role"] == "primary"
     await_("every acknowledged key", lambda: daemon.redis.exists(*keys) == len(keys))
@@ -162,28 +157,22 @@ def the_tools_work_against_a_program(node):
     node.stop()
 
 
+@clock.controlled()
 def closing_hands_over_between_programs_without_ports(first, second):
     etcd = Etcd(first.processes).start()
     flags = (*etcd.coordinator(), "--priority", 100)
     first.embed("embedding_host", *flags, "--node-id", 1, "--peers", second.peer)
     second.embed("embedding_host", *flags, "--node-id", 2, "--peers", first.peer, "--primary", first.listen)
-    turns = [first, second]
 
     def record_of(node):
         await_writes(node)
         return eventually("the record", lambda: etcd_key(etcd, "epoch"), lambda record: record["node"] == node.name[1:])
 
-    # On a busy machine, the follower may respond too late to be asked.
-    for _ in range(4):
-        old, new = turns
-        failovers = record_of(old)["failovers_ms"]
-        old.stop()
-        await_primary(new, f"{new.name[1:]} self=1 app=app-{new.name[1:]}")
-        old.embed("embedding_host")
-        if record_of(new)["failovers_ms"] == failovers:
-            return
-        turns.reverse()
-    raise AssertionError("every dw_close has counted as a failover")
+    failovers = record_of(first)["failovers_ms"]
+    stop_with_handover(first, second, etcd)
+    await_primary(second, "2 self=1 app=app-2")
+    first.embed("embedding_host")
+    assert record_of(second)["failovers_ms"] == failovers, "dw_close has counted as a failover"
 
 
 def closing_waits_for_a_follower_that_cannot_be_asked_to_take_over(server, library):

@@ -7,11 +7,13 @@ import pathlib
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Etcd, dabbawal, start_cluster
 from processes import HOST, await_
 from scenes import doctor, play, says
 
 KEYS = [f"paid:{i}" for i in range(20)]
+PATIENTLY = ("--timeout", "30s")
 SMALL_LOG = ("--segment-bytes", "64k", "--retain-bytes", "0", "--memtable", "64k")
 
 
@@ -101,7 +103,7 @@ def it_also_does_if_it_has_voted_for_a_node_that_died(n1, n2, n3, spare):
     n1.listen = spare.listen  # its voters know only the old address, so it never streams to them
     n1.start("--node-id", 1, "--mode", "sync")
     dabbawal("follow", n1.resp, n3.listen)
-    dabbawal("promote", n1.resp)
+    dabbawal("promote", n1.resp, *PATIENTLY)
     n2.await_log("promised epoch")
     n1.kill()
     assert n2.status()["durable_lsn"] < n3.status()["durable_lsn"]
@@ -123,24 +125,34 @@ def an_operator_promotes_past_a_delayed_follower(n1, n2, n3):
     advice = await_("the doctor to miss the primary",
                     lambda: next((f for f in doctor(n2.resp, n3.resp)["findings"] if f["finding"] == "no-primary"), None))
     assert [c.split()[1:3] for c in advice["commands"]] == [["promote", n2.address]], advice
-    dabbawal("promote", n2.resp)
+    dabbawal("promote", n2.resp, *PATIENTLY)
     check_takeover(n2, n3, values)
     assert n3.redis.exists(*KEYS) == 0
 
 
+def time_out_while_fetching(candidate):
+    fetches = candidate.log().count("before the promotion")
+    with candidate.connect() as client:
+        client.send(["DW.PROMOTE", "TIMEOUT", 20000])
+        await_("the fetch", lambda: candidate.log().count("before the promotion") > fetches)
+        clock.skip(20)
+        says(client.raw().decode(), "still fetching")
+
+
+@clock.controlled()
 def a_fetch_outlasts_its_promotion_and_the_loss_of_its_source_loses_nothing(n1, n2, n3):
     start((n1, n2, n3), (), (), ("--priority", 0, "--catch-up-rate", "64k"))
     values, lsn = write_without(n2, n1, 400000)
     n1.kill()
     n2.start()
-    await_("a slow fetch", lambda: "still fetching" in dabbawal("promote", n2.resp, "--timeout", 1000, code=1))
+    time_out_while_fetching(n2)
     n3.kill()
-    says(dabbawal("promote", n2.resp, code=1), "only 1 nodes can give one")
+    says(dabbawal("promote", n2.resp, *PATIENTLY, code=1), "only 1 nodes can give one")
     n3.start()
-    await_("a slow fetch", lambda: "still fetching" in dabbawal("promote", n2.resp, "--timeout", 1000, code=1))
+    time_out_while_fetching(n2)
     n3.redis.config_set("catch-up-rate", 0)
     n2.await_lsn("durable_lsn", lsn)
-    dabbawal("promote", n2.resp)
+    dabbawal("promote", n2.resp, *PATIENTLY)
     check_takeover(n2, n3, values)
 
 

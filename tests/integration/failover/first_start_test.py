@@ -3,18 +3,21 @@
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Etcd, peers
 from processes import await_
 from scenes import play
 
 
+@clock.controlled()
 def the_first_primary_returns_after_it_has_lost_its_lease(n1, n2, n3):
     etcd = Etcd(n1.processes).start()
-    flags = (*etcd.coordinator(), "--lease-ttl", "4s", *peers(n1, n2, n3), "--mode", "sync")
+    flags = (*etcd.node_flags(), *peers(n1, n2, n3), "--mode", "sync")
     n1.start("--node-id", 1, *flags)
     await_("the record of the first primary", lambda: n1.ok("/primary") and etcd.value("/dabbawal/shop/leader"))
     n1.freeze()
-    await_("the end of the lease", lambda: not etcd.value("/dabbawal/shop/leader"))
+    clock.skip(60)
+    etcd.call("lease/revoke", ID=etcd.call("kv/range", key="/dabbawal/shop/leader")["kvs"][0]["lease"])
     n1.thaw()
     n1.await_log("promotion failed")
     for number, node in ((2, n2), (3, n3)):

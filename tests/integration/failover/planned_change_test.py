@@ -7,8 +7,9 @@ import time
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Etcd, start_cluster, tool
-from processes import HOST, await_, eventually
+import clock
+from nodes import Etcd, dabbawal, start_cluster
+from processes import HOST, eventually
 from scenes import play
 from wan import Wan
 
@@ -28,7 +29,7 @@ def await_leader(*nodes):
 def switch_over(old, new):
     """Returns the new epoch."""
     old.await_followers(2)
-    await_(f"a switchover to {new.name}", lambda: new.status()["role"] == "primary" or tool("switchover", old.resp, new.resp).returncode == 0)
+    dabbawal("switchover", old.resp, new.resp, "--timeout", "30s")
     return new.status()["epoch"]
 
 
@@ -50,11 +51,7 @@ def a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced(n1, n2, n
     await_leader(n1, n3)
 
 
-def assert_waited(reply, since):
-    """On a busy machine, a follower may need longer to connect than the primary waits."""
-    assert reply is True or ("NOREPLICAS" in str(reply) and time.monotonic() - since >= FOLLOWERS_WAIT_S), reply
-
-
+@clock.controlled()
 def writes_wait_for_followers_after_a_promotion(n1, n2, n3):
     start_cluster((n1, n2, n3), "--mode", "sync")
     n1.await_followers(2)
@@ -62,10 +59,10 @@ def writes_wait_for_followers_after_a_promotion(n1, n2, n3):
     for node in n2, n3:
         node.await_lsn("applied_lsn", lsn)
     n1.kill()
-    since = time.monotonic()
-    promoted, reply = n2.redis.pipeline(transaction=False).execute_command("DW.PROMOTE", "TIMEOUT", 60000).set("k", 1).execute(raise_on_error=False)
+    with clock.slowed():  # the new primary waits only FOLLOWERS_WAIT_S for its follower
+        promoted, reply = n2.redis.pipeline(transaction=False).execute_command("DW.PROMOTE", "TIMEOUT", 60000).set("k", 1).execute(raise_on_error=False)
     assert not isinstance(promoted, redis.RedisError), promoted
-    assert_waited(reply, since)
+    assert reply is True, reply
 
 
 def a_restarted_primary_waits_for_its_follower_and_then_refuses(primary, follower):
@@ -79,7 +76,7 @@ def a_restarted_primary_waits_for_its_follower_and_then_refuses(primary, followe
     for timeout_ms in 100, 60000:
         reply = primary.redis.pipeline(transaction=False).execute_command("DW.MODE", "SYNC", 1, "TIMEOUT", timeout_ms).set("k", 1).execute(raise_on_error=False)[1]
         assert "NOREPLICAS" in str(reply), reply
-    assert_waited(reply, since)
+    assert time.monotonic() - since >= FOLLOWERS_WAIT_S
 
 
 play(a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced, writes_wait_for_followers_after_a_promotion,

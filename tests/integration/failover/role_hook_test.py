@@ -94,7 +94,7 @@ def a_forced_promotion_reports_what_the_old_primary_had(n1, n2):
     n1.kill()
     n2.start()
     refusal(n2.redis, "DW.PROMOTE", "HANDOVER")
-    dabbawal("promote", n2.resp, "--force")
+    dabbawal("promote", n2.resp, "--force", "--timeout", "30s")
     so_far = ("startup/follower", "startup/follower", "started/follower", "failed/follower", "started/follower", "completed/primary", "verified/primary")
     events = await_events(n2, *so_far)
     says(events["failed"]["MESSAGE"], "DW_NOT_FOUND")
@@ -113,7 +113,7 @@ def a_command_that_hangs_blocks_neither_a_switchover_nor_the_shutdown(n1, n2):
     start_cluster((n1, n2), "--on-role-change", hang, "--on-role-change-timeout", "1h")
     replicate_a_write((n1, n2))
     sleeper = await_("the command", lambda: read(f"{n2.dir}.startup").strip())
-    dabbawal("switchover", n1.resp, n2.resp)
+    dabbawal("switchover", n1.resp, n2.resp, "--timeout", "30s")
     await_("the probe", lambda: n2.status()["last_failover"]["verified"])
     assert is_running(sleeper) and not read(f"{n2.dir}.started")
     for node in n1, n2:
@@ -150,7 +150,7 @@ def a_failed_command_is_shown_until_it_is_made_up_for(n1, n2):
     assert "role-hook-failed" in [f["finding"] for f in doctor(n2.resp)["findings"]]
     says(dabbawal(*drill, "--dry-run", code=6), "hook of n1 has failed")
     broken.unlink()
-    dabbawal("switchover", n1.resp, n2.resp)
+    dabbawal("switchover", n1.resp, n2.resp, "--timeout", "30s")
     await_("the failure to be cleared", lambda: n1.metric("role_hook_failed") == [0])
 
 

@@ -11,6 +11,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 
+import clock
 from nodes import Client, Node, attempt, dabbawal, peers
 from processes import HOST, await_, free_ports
 from scenes import play
@@ -151,9 +152,13 @@ class Cluster:
         end = old.status()["written_lsn"]
         await_("the next primary to have the writes", lambda: self.next.status()["written_lsn"] >= end)
         self.third.kill()  # the promotion would wait for a frozen node
-        # A promotion first gives the old primary most of its time to finish the writes.
-        await_("the promotion", lambda: attempt(self.next.call, "DW.PROMOTE", "FORCE", "TIMEOUT", 300))
-        return [(raw_reply(connection), before) for connection, before in waiting]
+        promotions = self.next.log().count("starting promotion")
+        with clock.slowed(10), self.next.connect() as operator:
+            operator.send(["DW.PROMOTE", "FORCE", "TIMEOUT", 4000])
+            await_("the promotion to start", lambda: self.next.log().count("starting promotion") > promotions)
+            clock.skip(3)  # a promotion first gives the old primary three quarters of its time to finish the writes
+            operator.reply()
+            return [(raw_reply(connection), before) for connection, before in waiting]
 
     def recover(self):
         self.primary, self.next = self.next, self.primary
@@ -221,6 +226,7 @@ def every_command_has_a_sample(cluster):
             assert name in covered or not may_write, f"{name} needs a sample, or an entry in NO_COMMIT"
 
 
+@clock.controlled()
 def every_command_reports_its_outcome(processes):
     key_file = f"{processes.dir}/master.key"
     dabbawal("keys", "init", key_file)
@@ -260,6 +266,7 @@ def only_a_partly_done_change_is_in_doubt_without_followers(cluster):
     assert reply.startswith("-INDOUBT this node already needs the new master key"), reply
 
 
+@clock.controlled()
 def the_upgrade_and_user_changes_report_their_outcome(processes):
     cluster = Cluster(processes)
     cluster.check_outcomes(UPGRADE)
@@ -271,6 +278,7 @@ def the_upgrade_and_user_changes_report_their_outcome(processes):
         cluster.check_outcomes(sample)
 
 
+@clock.controlled()
 def a_change_is_not_done_if_only_the_upgrade_before_it_was_logged(processes):
     cluster = Cluster(processes)
     [(reply, _)] = cluster.fence([[FIRST_USER]])
