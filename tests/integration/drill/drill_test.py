@@ -57,6 +57,17 @@ def revoke_leases(etcd, *isolated):
         etcd.call("lease/revoke", ID=etcd.call("kv/range", key=f"/dabbawal/shop/members/{node.name[1:]}")["kvs"][0]["lease"])
 
 
+def fail_over(etcd, isolated, *others):
+    def promotions():
+        return sum(node.log().count("starting promotion") for node in others)
+
+    before = promotions()
+    await_step_down(isolated)
+    revoke_leases(etcd, isolated)
+    await_("a promotion", lambda: promotions() > before)
+    clock.skip(9)  # it waits 12 seconds for the isolated node, and the other voter needs the rest to respond
+
+
 def pass_region_timeout():
     """It takes several steps, because a returning region starts over if a write waits for half of the timeout."""
     for _ in range(4):
@@ -206,11 +217,10 @@ def a_killed_command_and_real_failures(n1, n2, n3, processes):
     assert command(n2, "CONFIG", "SET", "max-failovers-per-hour", 10) == "OK"
     await_verdict(processes, failover)
 
-    Drill(processes, *failover, "--hold=30s", "--deadline=40s").await_event("isolated n1").process.kill()
-    await_step_down(n1)
-    revoke_leases(etcd, n1)
+    Drill(processes, *failover, "--hold=30s", "--deadline=50s").await_event("isolated n1").process.kill()
+    fail_over(etcd, *nodes)
     await_("another primary", lambda: n2.ok("/primary") or n3.ok("/primary"))
-    clock.skip(40 - LEASE_S * 4 / 5)
+    clock.skip(17)  # the rest of the deadline
     await_("the nodes to undo the drill", lambda: is_undone(nodes))
     audited(n1, "the deadline has passed")
 
@@ -226,8 +236,7 @@ def a_killed_command_and_real_failures(n1, n2, n3, processes):
 
     await_verdict(processes, failover)
     drill = Drill(processes, *failover, *LONG).await_event("isolated n1")
-    await_step_down(n1)
-    revoke_leases(etcd, n1)
+    fail_over(etcd, *nodes)
     drill.await_event("acknowledges writes")
     n1.restart()
     report = drill.report(FAILED)
