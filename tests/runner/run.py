@@ -53,7 +53,8 @@ def interleave(tests):
 
 class Queue:
     """Tests with timers misfire when they wait for a CPU. So a further one starts only while the running ones have fewer runnable threads
-    than there are CPUs, or leave half a CPU idle, as threads that wake up together do.
+    than there are CPUs, or leave half a CPU idle, as threads that wake up together do. Beside other programs that
+    compute, it allows up to twice as many threads, because Linux shares the CPUs by thread.
     Tests that only compute take the rest of the CPU time, at the lowest priority. If other programs leave none, they run like the others."""
 
     def __init__(self, tests, full_stacks):
@@ -78,7 +79,7 @@ class Queue:
         running = [job for job in self.running if job.test.is_background == in_background]
         if len(running) < CPUS or in_background:
             return len(running) < CPUS
-        has_spare_cpu = self.demand < CPUS or self.idle_cpus > 0.5
+        has_spare_cpu = self.demand < CPUS + min(self.other_load, CPUS) or self.idle_cpus > 0.5
         return len(running) < MAX_TIMED and has_spare_cpu and time.monotonic() > running[-1].began + SETTLE_S
 
     def is_ready(self, test):
