@@ -315,8 +315,10 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   set_tests_properties(demo.cluster PROPERTIES TIMEOUT 300 LABELS script)
 endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  set(DEMO_FLAGS_disaster --region-timeout 5s)
   foreach(name regions disaster)
-    add_test(NAME demo.${name} COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/demo/${name}.py --bin ${PROJECT_BINARY_DIR})
+    add_test(NAME demo.${name} COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/demo/${name}.py --bin ${PROJECT_BINARY_DIR}
+      ${DEMO_FLAGS_${name}})
     set_tests_properties(demo.${name} PROPERTIES TIMEOUT 300 LABELS script)
   endforeach()
   if(DW_LUA) # BullMQ is left out if npm could not reach its registry.

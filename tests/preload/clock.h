@@ -15,7 +15,7 @@ void test_clock_start(void);
 /* Lets the clocks run again, and sets the wall clock to the real time. Later daemons get the real clocks. */
 void test_clock_end(void);
 
-/* No timer expires while the clocks are stopped, not even a heartbeat. */
+/* No timer expires while the clocks are stopped, not even a heartbeat or a reconnect. If in doubt, slow them down. */
 void test_clock_stop(void);
 /* For a step that needs short timers to expire, but not long ones: each timer takes `factor` times as long. */
 void test_clock_slow_down(unsigned factor);

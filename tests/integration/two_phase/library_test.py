@@ -152,6 +152,7 @@ def reconnect(remote, node):
     await_("a new connection", has_new_connection)
 
 
+@clock.controlled()
 def engines_remotes_and_refusals(one, two, replaced):
     risk = {"accept_risk": True, **PATIENT}
     one.start("--mode", "async")
@@ -190,19 +191,20 @@ def engines_remotes_and_refusals(one, two, replaced):
     holder = one.redis.execute_command("DW.TOKEN")  # early, because a prepare waits only for an id from an earlier millisecond
     replaced.listen, two.listen = free_ports(2)  # so that they do not find each other
     replaced.start()
-    one.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("ECHO", "").execute_command(
-        "EVAL", "redis.call('SET', 'late', 0)", 0).execute_command("DW.PREPARE", holder, "ACCEPTRISK").execute()
-    a.queue("SET", "late", 1)
-    b.queue("SET", "late", 1)
-    outcome, read, idle = [], [], dabbawal.Remote(address(two, one), **PATIENT)
-    caller = threading.Thread(target=lambda: outcome.append(dabbawal.commit_across([a, b], **risk)))
-    reader = threading.Thread(target=lambda: read.append(idle.call("GET", "text")))
-    caller.start()
-    await_("the prepare", lambda: two.status()["prepared"]["count"])
-    two.stop()
-    reader.start()
-    one.redis.execute_command("DW.ABORT", holder)
-    await_("the decision", lambda: one.redis.get("late"))
+    with clock.slowed(10):  # the resolver would abort both transactions after 5 seconds
+        one.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("ECHO", "").execute_command(
+            "EVAL", "redis.call('SET', 'late', 0)", 0).execute_command("DW.PREPARE", holder, "ACCEPTRISK").execute()
+        a.queue("SET", "late", 1)
+        b.queue("SET", "late", 1)
+        outcome, read, idle = [], [], dabbawal.Remote(address(two, one), **PATIENT)
+        caller = threading.Thread(target=lambda: outcome.append(dabbawal.commit_across([a, b], **risk)))
+        reader = threading.Thread(target=lambda: read.append(idle.call("GET", "text")))
+        caller.start()
+        await_("the prepare", lambda: two.status()["prepared"]["count"])
+        two.stop()
+        reader.start()
+        one.redis.execute_command("DW.ABORT", holder)
+        await_("the decision", lambda: one.redis.get("late"))
     assert caller.is_alive(), "the caller was told of a commit that a participant does not have"
     two.start("--mode", "async")
     caller.join()
