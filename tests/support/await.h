@@ -13,7 +13,7 @@
 
 /* The real time, even if the test controls the clocks (preload/clock.h). */
 static inline double mono_s(void) {
-  struct timespec ts = {0};
+  struct timespec ts;
   syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &ts);
   return (double)ts.tv_sec + (double)ts.tv_nsec / 1e9;
 }
