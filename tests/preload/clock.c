@@ -67,8 +67,8 @@ static int64_t real_ns(clockid_t clock) {
 static struct setting present(void) {
   static _Atomic int64_t
       latest_ns; /* a stop takes effect a moment after its time, and the clock must not go back then */
+  const int64_t now_ns = real_ns(CLOCK_MONOTONIC); /* first, so that a replaced setting gets no later time */
   struct setting s = shared->settings[shared->current];
-  const int64_t now_ns = real_ns(CLOCK_MONOTONIC);
   if (s.slowdown) s.mono_ns += (now_ns - s.real_ns) / s.slowdown;
   s.real_ns = now_ns;
   int64_t seen_ns = latest_ns;
@@ -217,7 +217,11 @@ void test_clock_end(void) {
 
 void test_clock_slow_down(unsigned factor) {
   struct setting s = present();
+  const int64_t former = s.slowdown;
   s.slowdown = factor;
+  publish(s);
+  if (!former) return;
+  s.mono_ns += (real_ns(CLOCK_MONOTONIC) - s.real_ns) / former; /* another thread may have seen this time already */
   publish(s);
 }
 

@@ -56,7 +56,10 @@ def controlled():
 @contextlib.contextmanager
 def slowed(factor=30):
     """For a step that needs short timers to expire, but not long ones: each timer takes `factor` times as long."""
+    began = time.monotonic()
     former = _change(slowdown=factor)
+    if former:  # a program may have read the faster clock during the change, and its time never goes back
+        skip((time.monotonic() - began) / former)
     try:
         yield
     finally:

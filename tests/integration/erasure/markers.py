@@ -7,6 +7,7 @@ import os
 import pathlib
 import random
 import re
+import select
 import shutil
 import string
 import sys
@@ -83,10 +84,12 @@ def erase_in_doubt(node, how, key):
 
     assert shows_key()
     with node.connect() as client:
-        client.call("DW.MODE", "DEFAULT", "TIMEOUT", 30000)
+        client.call("DW.MODE", "DEFAULT", "TIMEOUT", 20000)
         client.send(("DW.ERASE", how, key))
         await_("the erasure in the log", lambda: not shows_key())
-        clock.skip(30)
+        clock.skip(20)
+        while not select.select([client.socket], [], [], 0.1)[0]:  # in async mode, the wait begins only after a flush
+            clock.skip(1)
         return client.raw().decode()
 
 

@@ -344,7 +344,8 @@ def erased_stock_stops_neither_a_restore_nor_a_copy(here, there):
     here.call("INCR", "stock")
     lsn = archive(here)
     shutil.copytree(here.stop().dir, "copy")
-    assert here.start().call("DECR", "stock") == 0
+    here.start()
+    await_("its share after the restart", lambda: here.ask("DECR", "stock") == 0)
     deliver(here, there)
     erase(there, "stock")
     await_complete(there)

@@ -129,6 +129,7 @@ def a_watched_key_that_changes_meanwhile_aborts_the_transaction(node):
         assert client.reply() is None and node.call("GET", "k") is None
 
 
+@clock.controlled()
 def long_writes_and_prepared_transactions_wait_for_each_other(node):
     increment = ("EVAL", f"local n = redis.call('GET', 'read') {SPIN} return redis.call('INCRBY', 'k', n)", 0)
     txn = node.start("--ack-timeout", "60s").pipeline("SET read 1", "DW.TOKEN")[1]
@@ -424,6 +425,7 @@ def pipelined_pops_share_a_commit(node):
     assert node.call("DBSIZE") == 0 == info(node, "total_error_replies")
 
 
+@clock.controlled()
 def short_writes_cannot_make_a_long_transaction_fail(node):
     with node.start().connect() as client:
         client.pipeline("WATCH watched", "MULTI", ("EVAL", f"{SPIN} redis.log(redis.LOG_WARNING, 'moved') redis.call('SET', 'k', 1){FOREVER}", 0))

@@ -184,6 +184,7 @@ def a_replaced_primary_that_hangs_closes_all_subscribers(processes):
     subscriber, events = subscribe(router, "news"), subscribe(router, SETS, *nodes)
     nodes[0].freeze()
     promote_past_a_frozen_peer(nodes[1])
+    nodes[1].await_followers(1)
     nodes[1].call("PUBLISH", "news", "after a possible gap")
     nodes[1].call("SET", "a", 1)
     expect_closed(router, subscriber, events)
