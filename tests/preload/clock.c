@@ -42,6 +42,7 @@ struct shared {
 
 static struct shared *_Atomic shared;
 static int64_t boot_minus_mono_ns;
+static _Atomic int64_t latest_ns; /* a stop takes effect a moment after its time, and the clock must not go back then */
 static _Thread_local __attribute__((tls_model("initial-exec"))) int own_epoll_fd = -1;
 
 static int64_t ns_of(struct timespec time) {
@@ -65,8 +66,6 @@ static int64_t real_ns(clockid_t clock) {
 
 /* Returns the current setting, moved to the present. */
 static struct setting present(void) {
-  static _Atomic int64_t
-      latest_ns; /* a stop takes effect a moment after its time, and the clock must not go back then */
   const int64_t now_ns = real_ns(CLOCK_MONOTONIC); /* first, so that a replaced setting gets no later time */
   struct setting s = shared->settings[shared->current];
   if (s.slowdown) s.mono_ns += (now_ns - s.real_ns) / s.slowdown;
@@ -181,6 +180,11 @@ static void publish(struct setting s) {
   shared->current = next;
 }
 
+static struct setting real_time(void) {
+  const int64_t now_ns = real_ns(CLOCK_MONOTONIC);
+  return (struct setting){now_ns, now_ns, real_ns(CLOCK_REALTIME) - now_ns, 1};
+}
+
 static void preload_in_children(void) {
   Dl_info library;
   const char *others = getenv("LD_PRELOAD");
@@ -198,8 +202,7 @@ void test_clock_start(void) {
     if (fd < 0 || ftruncate(fd, sizeof *shared)) abort();
     snprintf(path, sizeof path, "/proc/%d/fd/%d", (int)getpid(), fd);
     struct shared *file = map_file(fd);
-    const int64_t now_ns = real_ns(CLOCK_MONOTONIC);
-    file->settings[0] = (struct setting){now_ns, now_ns, real_ns(CLOCK_REALTIME) - now_ns, 1};
+    file->settings[0] = real_time();
     shared = file;
     preload_in_children();
   }
@@ -213,6 +216,12 @@ void test_clock_end(void) {
   s.wall_minus_mono_ns = real_ns(CLOCK_REALTIME) - s.mono_ns;
   publish(s);
   unsetenv("DW_CLOCK");
+}
+
+void test_clock_rewind(void) {
+  if (!shared) return;
+  publish(real_time());
+  latest_ns = 0;
 }
 
 void test_clock_slow_down(unsigned factor) {

@@ -20,8 +20,10 @@ void test_clock_stop(void);
 /* For a step that needs short timers to expire, but not long ones: each timer takes `factor` times as long. */
 void test_clock_slow_down(unsigned factor);
 void test_clock_resume(void);
-/* Moves all clocks forward at once. Stopped clocks stay stopped. */
+/* Moves all clocks forward at once. Stopped clocks stay stopped. A wait that begins later gets its full timeout. */
 void test_clock_skip_ms(uint64_t ms);
+/* Sets all clocks back to the real time. Check aborts if a case seems to have taken over 35 minutes. */
+void test_clock_rewind(void);
 #pragma GCC visibility pop
 
 #endif

@@ -11,7 +11,9 @@
 #include "replication/cli/commands.h"
 #include "replication/server/config/config.h"
 #include "tests/preload/clock.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
+#include "tests/support/fixtures/thread_state.h"
 
 #define LINES 5
 #define TIMEOUT_MS 900
@@ -61,6 +63,7 @@ static void *play(void *arg) {
       n->other |= !l->asked || strcmp(l->asked, words) != 0;
       if (!n->other && !l->answer) {
         n->heard++;
+        AWAIT("the command to wait for the reply", thread_is_blocked_in(getpid(), SYS_poll));
         test_clock_skip_ms(TIMEOUT_MS);
         while (recv(fd, words, sizeof words, 0) > 0) {
         }

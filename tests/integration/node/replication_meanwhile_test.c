@@ -184,7 +184,9 @@ START_TEST(a_checkpoint_of_the_history_that_was_given_up_is_not_resumed) {
   node_open(f1);
   /* The candidate tries a handover for three quarters of its timeout. */
   const dw_promote_options force = {.force = 1, .timeout_ms = 40000};
+  test_clock_slow_down(3);
   ck_assert_msg(promote_and_skip(f1, &force, p, 30000) == DW_OK, "%s", dw_last_error());
+  test_clock_resume();
   await_bootstraps(p, 1);
   await_status(p, "a follower of node 1", follows_f1, 0);
   again = take_checkpoint(p, 77, &old);

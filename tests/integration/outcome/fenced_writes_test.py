@@ -156,7 +156,7 @@ class Cluster:
         with clock.slowed(10), self.next.connect() as operator:
             operator.send(["DW.PROMOTE", "FORCE", "TIMEOUT", 4000])
             await_("the promotion to start", lambda: self.next.log().count("starting promotion") > promotions)
-            clock.skip(3)  # a promotion first gives the old primary three quarters of its time to finish the writes
+            clock.skip(3)  # a promotion waits up to three quarters of its time for the old primary
             operator.reply()
             return [(raw_reply(connection), before) for connection, before in waiting]
 

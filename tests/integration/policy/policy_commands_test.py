@@ -206,6 +206,7 @@ def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, 
     n1.redis.set("n", 9)
     confirmed = new_id()
     n1.redis.execute_command("DW.RESERVE", confirmed, "n", 1, 600000)
+    n1.pipeline("DW.MODE SYNC 1", "SET received 1")  # so that no acknowledgement is still on its way
     n2.freeze()
     for _ in range(2):  # the node measures the quorum's lag from the second write on
         n1.set("unreceived", 1)

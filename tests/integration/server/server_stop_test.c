@@ -15,7 +15,7 @@
 #include "wal/base/env.h"
 
 enum { CLIENTS = 8 };
-enum { SLOWDOWN = 20 };    /* the short timers of a shutdown then expire only when the test skips ahead */
+enum { SLOWDOWN = 10 };    /* the short timers of a shutdown then outlast a stall */
 enum { FINISH_MS = 2000 }; /* how long a stopping daemon waits for writes */
 
 static char dir[256];

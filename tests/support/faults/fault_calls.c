@@ -26,6 +26,7 @@
 #include <zstd.h>
 
 #include "dabbawal.h"
+#include "tests/preload/clock.h"
 #include "wal/base/status.h"
 
 #define FRAMES 10
@@ -118,6 +119,7 @@ bool fault_walk_next(struct fault_walk *w) {
     w->points++;
     w->nth += w->step ? w->step : 1;
   } else {
+    test_clock_rewind();
     printf("%s: %u fault points\n", w->title, w->points);
     ck_assert_msg(w->points, "%s: no call was made to fail", w->title);
     return false;
