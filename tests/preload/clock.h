@@ -2,8 +2,8 @@
  * same for scripts.
  *
  * clock_gettime and the timeouts of poll, epoll_wait, pthread_cond_clockwait and futexes follow the controlled clock.
- * Sleeps, socket timeouts, etcd, and the tests' own mono_s, now_ms and AWAIT keep the real time. Only one thread at a
- * time may call these functions. */
+ * Everything else keeps the real time: sleeps, socket timeouts, time, gettimeofday, pthread's waits by the wall clock,
+ * etcd, and the tests' own mono_s, now_ms and AWAIT. Only one thread at a time may call these functions. */
 #ifndef DW_TESTS_PRELOAD_CLOCK_H
 #define DW_TESTS_PRELOAD_CLOCK_H
 
