@@ -67,22 +67,15 @@ def restore_old_timeline(old, new, ahead):
     """Returns what the restore has printed, and its data. The new timeline's log is not archived."""
     url = f"file://{old.processes.dir}/archive"
     split(old, new, "--archive", url, "--archive-interval", "50ms")
-    if ahead is old:
-        run_ahead(old)
+    run_ahead(ahead)
     old.restart().set("customer", SECRET)
     old.stop()
-    with clock.controlled():  # only for this node
-        clock.advance(3600 if ahead is new else 0)
-        promote(new)
-        erase_unconfirmed(new)
+    promote(new)
+    new.call("DW.ERASE", "PREFIX", "customer")
     old.start().set("customer:new", "newer")  # before the archive has the erasure, which a start would apply
     dabbawal("backup", url, "--from", new.resp)
     lsn, epoch = archive_a_write(old), old.status()["epoch"]
     return dabbawal("restore", url, "restored", "--epoch", epoch, "--to-lsn", lsn), dabbawal("export", "./restored")
-
-
-def erase_unconfirmed(node):
-    says(erase_in_doubt(node, "PREFIX", "customer"), "INDOUBT", " id=")
 
 
 def a_restore_warns_if_a_fast_clock_keeps_erased_values(old, new):
@@ -102,7 +95,7 @@ def a_restore_warns_if_it_applies_an_erasure_that_a_failover_has_lost(old, new):
     split(old, new, *archiving)
     with clock.controlled():  # only for this node
         clock.advance(3600)
-        erase_unconfirmed(old.restart())
+        says(erase_in_doubt(old.restart(), "PREFIX", "customer"), "INDOUBT", " id=")
     await_("both records", lambda: len(list(pathlib.Path("archive").glob("*/erasures/*"))) >= 2)
     old.stop()
     promote(new, *archiving)
