@@ -111,9 +111,9 @@ function(dw_test source)
   if(DW_COVERAGE) # -O0, and every branch counted
     set(env CK_DEFAULT_TIMEOUT=300)
   endif()
+  list(APPEND env CK_TIMEOUT_MULTIPLIER=4) # the runner's watchdog must end a deadlock first, because only it prints the stacks
   set(timeout 600)
   if(DW_SANITIZE) # tests/support/patience.h
-    list(APPEND env CK_TIMEOUT_MULTIPLIER=4)
     set(timeout 1200)
     # A process for each test costs 70 ms there, as much as all else together.
     if(NOT name MATCHES "${NEEDS_PROCESSES}")
@@ -165,6 +165,8 @@ endif()
 function(dw_unit_mutants patches program)
   set(name mutants_${patches})
   set_target_properties(${program} PROPERTIES EXCLUDE_FROM_ALL FALSE)
+  add_custom_target(${name}) # what `./dw test FILTER` builds
+  add_dependencies(${name} ${program})
   file(GENERATE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${name}.env CONTENT
 "CC='${CMAKE_C_COMPILER}'
 FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O0 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'

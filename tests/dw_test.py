@@ -4,6 +4,7 @@ usage: dw_test.py SOURCE_DIR
 """
 
 import os
+import resource
 import shutil
 import subprocess
 import sys
@@ -146,6 +147,16 @@ def a_deadlock_ends_with_the_stacks_of_all_processes():
     assert "sleep 1001" in done.stdout and "sleep 1002" in done.stdout and done.stdout.count("stack of ") >= 2, done.stdout
 
 
+def a_test_gets_enough_descriptors_and_no_proxy_for_loopback():
+    root = with_tests({"release": {"limits": "test $(ulimit -n) -gt 256 && test $(printenv no_proxy) = 10.0.0.1,127.0.0.1,localhost"}},
+                      printenv=f'exec {shutil.which("printenv")} "$@"')
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (256, limits[1]))
+    done = dw(root, "test", "--release", "limits", no_proxy="10.0.0.1")
+    resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    assert done.stdout.endswith("\n1 passed, 0 failed\n"), done.stdout
+
+
 def locks_and_fixtures_order_the_tests():
     alone = "mkdir ../held && sleep 0.2 && rm -r ../held"
     tests = {"needs": "test -e installed", "installs": "sleep 0.2; touch installed", "first": alone, "second": alone}
@@ -194,7 +205,8 @@ with tempfile.TemporaryDirectory(prefix="dw-dw-") as WORK:
     for test in (each_command_has_its_own_list, services_are_neither_started_nor_enabled, other_distributions_need_no_dpkg,
                  warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted,
                  a_sanitizer_report_of_a_daemon_fails_its_test, a_deadlock_ends_with_the_stacks_of_all_processes,
-                 locks_and_fixtures_order_the_tests, tests_that_compute_are_not_starved_by_other_programs,
+                 a_test_gets_enough_descriptors_and_no_proxy_for_loopback, locks_and_fixtures_order_the_tests,
+                 tests_that_compute_are_not_starved_by_other_programs,
                  a_deterministic_test_runs_again_only_if_it_has_failed_or_changed):
         test()
         print("ok:", test.__name__)

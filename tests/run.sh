@@ -104,7 +104,7 @@ targets_of() {
     fuzz.*) name=fuzz_${name#fuzz.} ;;
     sim.*) name=dw_sim ;;
     integration.*_test) name=${name#*.} && targets+=("${programs[@]}") ;;
-    *_test) name=${name#*.} ;;
+    *_test | unit.mutants_*) name=${name#*.} ;;
     integration.* | clients.* | operations.* | demo.*) name=dw_script_programs ;;
     *) return 0 ;;
     esac

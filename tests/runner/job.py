@@ -83,6 +83,9 @@ class Job:
                    "TSAN_OPTIONS": f"suppressions={Path('tests/support/tsan.supp').resolve()}:{reports}"}
         if "DW_STALL_MS" in os.environ and not self.test.computes:
             options["LD_PRELOAD"] = str(Path("build", self.test.variant, "tests/libdwstalls.so").resolve())
+        if any(name.lower().endswith("_proxy") for name in os.environ):  # npm may need it, but the tests' own servers are local
+            exempt = os.environ.get("no_proxy") or os.environ.get("NO_PROXY")
+            options["no_proxy"] = options["NO_PROXY"] = ",".join(filter(None, (exempt, "127.0.0.1,localhost")))
         return {**os.environ, **self.test.environment, **options, "TMPDIR": str(self.scratch),
                 "DW_PRINT_STACKS": f"{sys.executable} -B {Path(__file__).resolve().with_name('watchdog.py')}"}
 

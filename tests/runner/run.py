@@ -5,6 +5,7 @@ usage: run.py [--tier quick|rest|all] [--match REGEX] [--list] [--results FILE] 
 
 import argparse
 import os
+import resource
 import signal
 import sys
 import time
@@ -16,6 +17,7 @@ from tiers import is_quick
 
 CPUS = len(os.sched_getaffinity(0))
 MAX_TIMED = 3 * CPUS
+DESCRIPTORS = 8192  # shells often allow only 1024, and a script holds up to 512 ports
 TICK_S = 0.04
 SETTLE_S = 0.3  # how long a new test needs to show its load
 
@@ -130,6 +132,8 @@ def main():
     if arguments.list:
         print(*(test.title for test in tests), sep="\n", end="\n" if tests else "")
         return
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(DESCRIPTORS, hard)), hard))
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with open(arguments.results, "a", buffering=1) as results:
         for number, job in enumerate(Queue(tests, full_stacks=bool(arguments.match)), 1):

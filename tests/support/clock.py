@@ -2,10 +2,10 @@
 
     @clock.controlled()
     def a_scene(node):
-        node.start()
+        node.start().set("k", "v", "EX", 1)  # the first TTL upgrades the data format, which needs a running clock
         with clock.stopped():
-            ...                # no timer expires, however long this takes
-            clock.skip(2)      # now those of up to 2 seconds do
+            ...            # no timer expires, however long this takes
+            clock.skip(2)  # now those of up to 2 seconds do
 
 The script itself, etcd and other Go programs keep the real time.
 """

@@ -178,13 +178,20 @@ void daemon_kill9(struct daemon_proc *d) {
   daemon_kill9_all(&d, 1);
 }
 
+static bool is_crash(int number) {
+  return number == SIGABRT || number == SIGBUS || number == SIGFPE || number == SIGILL || number == SIGSEGV;
+}
+
 void daemon_kill9_all(struct daemon_proc *const *d, int n) {
   for (int i = 0; i < n; i++)
     if (d[i] && d[i]->pid > 0) kill(d[i]->pid, SIGKILL);
   for (int i = 0; i < n; i++) {
     if (!d[i] || d[i]->pid <= 0) continue;
-    waitpid(d[i]->pid, NULL, 0);
+    int status = 0;
+    waitpid(d[i]->pid, &status, 0);
     d[i]->pid = 0;
+    if (WIFSIGNALED(status) && is_crash(WTERMSIG(status)))
+      ck_abort_msg("%s has crashed unnoticed: %s", d[i]->data, strsignal(WTERMSIG(status)));
   }
 }
 

@@ -5,6 +5,7 @@ import os
 import random
 import resource
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -14,6 +15,7 @@ import time
 HOST = "127.0.0.1"
 PATIENCE_S = 60
 HELD_PORTS = 512
+CRASHES = {signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV}
 _held = []
 
 
@@ -111,15 +113,20 @@ class Processes:
         return p
 
     def __exit__(self, failed, *_):
-        if failed in (SystemExit, TimeoutError, subprocess.TimeoutExpired) and (watchdog := os.environ.get("DW_PRINT_STACKS")):
-            for p in self.running:
-                if p.poll() is None and "dabbawal" in os.path.basename(p.args[0]):
+        daemons = [p for p in self.running if p.returncode is None and "dabbawal" in os.path.basename(p.args[0])]
+        watchdog = os.environ.get("DW_PRINT_STACKS")  # the test runner sets it
+        if failed in (SystemExit, TimeoutError, subprocess.TimeoutExpired) and watchdog:
+            for p in daemons:
+                if p.poll() is None:
                     subprocess.run([*watchdog.split(), str(p.pid)], check=False)
         for p in self.running:
             p.kill()
             p.wait()
-        for name in sorted(os.listdir(self.dir)) if failed else ():
+        crashed = [f"{signal.strsignal(-p.returncode)}: {' '.join(map(str, p.args))}" for p in daemons if -p.returncode in CRASHES]
+        for name in sorted(os.listdir(self.dir)) if failed or crashed else ():
             if name.endswith(".log"):
                 with open(f"{self.dir}/{name}", errors="replace") as f:
                     print(f"== {name}", *f.readlines()[-15:], sep="\n")
-        shutil.rmtree(self.dir, ignore_errors=True)
+        if not (watchdog and (failed or crashed)):
+            shutil.rmtree(self.dir, ignore_errors=True)
+        assert not crashed, f"a program has crashed unnoticed: {crashed}"
