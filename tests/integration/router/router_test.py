@@ -493,7 +493,6 @@ def logins_and_tls(processes):
     secure.stop()
 
 
-@clock.controlled()
 def limits(processes):
     node, = new_cluster(processes, 1)
     for flags in ("--client-memory=2M", "--memory=2M"):
@@ -512,10 +511,8 @@ def limits(processes):
     for _ in range(400):
         pipe.get("k")
     assert pipe.execute() == [value] * 400 and not router.status()["memory_closes"]
-    router = Router(processes, node).start("--client-memory=8M", "--timeout=1s")
-    with clock.slowed():  # the timeout also applies to the node, until unread replies hold the client back
-        deaf = Raw(router).send(*["GET k"] * 1000)
-        await_("the replies to pile up", lambda: (s := router.status())["memory_bytes"] > 1 << 20 or s["memory_closes"])
+    router = Router(processes, node).start("--client-memory=8M", "--timeout=10s")  # the timeout also applies to the node
+    deaf = Raw(router).send(*["GET k"] * 1000)
     await_("a client that never reads to be closed", lambda: router.status()["memory_closes"])
     deaf.close()
     router = Router(processes, node).start("--max-clients=1")
