@@ -3,6 +3,7 @@
 usage: notify_test.py SOURCE_DIR BUILD_DIR
 """
 
+import contextlib
 import os
 import queue
 import re
@@ -54,6 +55,15 @@ class Service(Node):
             if re.search(pattern, text):
                 return text
         sys.exit(f"{self.name} never said {pattern!r}")
+
+    def await_watchdog_timeout(self, seconds):
+        """Waits as systemd does. A deadlocked node can still feed the watchdog while one of its threads waits for a CPU."""
+        began = fed = time.monotonic()
+        while (left := fed + seconds - time.monotonic()) > 0:
+            assert fed < began + PATIENCE_S, f"{self.name} keeps feeding the watchdog"
+            with contextlib.suppress(queue.Empty):
+                if FED in self.said.get(timeout=left):
+                    fed = time.monotonic()
 
     def forget(self):
         """Takes what has been said so far."""
@@ -176,13 +186,7 @@ def a_deadlock_starves_the_watchdog(processes):
     with open(f"{node.stuck}/deadlock", "w"):
         pass
     node.await_log("possible deadlock: thread")
-
-    def starves():  # a thread that the machine keeps from running is taken to work, so one word may come now and then
-        node.forget()
-        time.sleep(0.4)
-        return FED not in node.forget()
-
-    await_("two time-outs without a word", starves)
+    node.await_watchdog_timeout(0.4)
     node.kill()
     node.run("WATCHDOG_USEC=200000").says(r"^STATUS=Deadlocked while starting \(\d+ s\)$", never="^READY")  # it asks for no time
     node.kill()

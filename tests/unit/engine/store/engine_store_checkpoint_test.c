@@ -3,17 +3,18 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/store_fixture.h"
+#include "tests/support/fixtures/thread_state.h"
 
 #define UNLOCKS 6 /* RocksDB releases its own mutex with one of the first few */
 
 static struct store_fixture f;
 static _Thread_local int unlocks_left;
 static int pause_at;
+static pid_t copier;
 static atomic_bool may_copy;
 
 /* Replaces the C library's, to hold the reader while the copy gets as far as it can. TSan ignores RocksDB's own calls,
@@ -26,7 +27,7 @@ __attribute__((visibility("default"))) int pthread_mutex_unlock(pthread_mutex_t 
   const int rc = real(mutex);
   if (unlocks_left && !--unlocks_left) {
     atomic_store(&may_copy, true);
-    nanosleep(&(struct timespec){.tv_nsec = 200000000}, NULL);
+    AWAIT("the copy to wait or end", thread_is_blocked_in(copier, SYS_futex));
   }
   return rc;
 }
@@ -44,6 +45,7 @@ START_TEST(a_copy_ends_although_nothing_else_happens_in_the_store) {
   struct store_iter *iterator;
   pthread_t reader;
   pause_at = _i;
+  copier = gettid();
   atomic_store(&may_copy, false);
   fixture_init(&f, FIXTURE_ROCKSDB);
   fixture_open(&f);
