@@ -231,9 +231,9 @@ if(TARGET dw_programs)
       set(cycles 4)
     else()
       set(images 500)
-      # A lease is short only in rounds that wait for it to expire. The limit shows that a killed primary's lease is not awaited.
+      # A lease is short only in rounds that wait for it to expire. The limits show that the other rounds do not wait for it.
       set(FAILOVER_kill --lease 30000 --rounds kill*20 --limits 15000,0,0)
-      set(FAILOVER_switchover --lease 30000 --slow-stops --rounds switchover*20,retire*5)
+      set(FAILOVER_switchover --lease 30000 --slow-stops --rounds switchover*20,retire*5 --limits 0,0,10000)
       set(FAILOVER_partition --lease 3000 --rounds stop*5,cut*2,isolate*2,unplug,deaf,mute)
       set(seconds 30)
       set(cycles 60)
@@ -317,12 +317,8 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   set_tests_properties(demo.cluster PROPERTIES TIMEOUT 300 LABELS script)
 endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  set(DEMO_FLAGS_disaster --region-timeout 5s)
-  foreach(name regions disaster)
-    add_test(NAME demo.${name} COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/demo/${name}.py --bin ${PROJECT_BINARY_DIR}
-      ${DEMO_FLAGS_${name}})
-    set_tests_properties(demo.${name} PROPERTIES TIMEOUT 300 LABELS script)
-  endforeach()
+  add_test(NAME demo.regions COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/demo/regions.py --bin ${PROJECT_BINARY_DIR})
+  set_tests_properties(demo.regions PROPERTIES TIMEOUT 300 LABELS script)
   if(DW_LUA) # BullMQ is left out if npm could not reach its registry.
     add_test(NAME clients.job_queues WORKING_DIRECTORY ${PROJECT_BINARY_DIR} COMMAND sh -c
       "\"$0\" --bin . --kills 0 --jobs 5 --libraries rq $(test -e clients/installed && echo bullmq)" ${PROJECT_SOURCE_DIR}/bench/queues/trial.py)

@@ -26,7 +26,7 @@ struct settings {
   int acks;
   bool keep;         /* --on-coordinator-loss=keep */
   bool tls;          /* between nodes */
-  bool slow_stops;   /* a primary's clock is slowed down while it stops, so that its handover never runs out of time */
+  bool slow_stops;   /* all clocks are slowed down while a primary stops, so that its handover has enough time */
   unsigned lease_ms;
   int pause_ms;      /* between the requests of each client, except the eight writers while their writes succeed */
   const char *hang;  /* libdwhang.so, for the rounds of that name; NULL: there are none */

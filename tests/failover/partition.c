@@ -69,15 +69,17 @@ void partition_set(const char *name, int p, bool cut) {
  * lasts. */
 static void watch_silence(const char *name, int p) {
   const bool split = strcmp(name, "split") == 0;
+  const uint64_t lease_end_us = now_us() + settings.lease_ms * 1000ull;
   if (split) AWAIT("the primary to step down", node_state_is(p, "waiting") || node_state_is(p, "standing"));
   const uint64_t since = now_us();
-  while (now_us() < since + (settings.lease_ms + 2000) * 1000ull) {
+  while (now_us() < since + settings.lease_ms * 1500ull) {
     int l = leader();
     ck_assert_msg(l < 0 || (!split && l == p), "%s: node %d leads", name, l + 1);
     poll(NULL, 0, 50);
   }
   /* A writer may read an earlier reply late, so only writes that were sent in this time count. */
   ck_assert_msg(load_last_asked_there_us() < since, "%s: the primary acknowledged writes meanwhile", name);
+  ck_assert_msg(load_last_asked_there_us() < lease_end_us, "%s: the primary acknowledged writes after its lease", name);
   ck_assert_msg(!load_first_elsewhere_us(), "%s: another node acknowledged writes meanwhile", name);
 }
 
@@ -88,7 +90,7 @@ void partition_without_failover(const char *name, int number) {
   load_watch(p);
   partition_set(name, p, true);
   if (outcome == WRITES) {
-    poll(NULL, 0, (int)settings.lease_ms + 2000);
+    poll(NULL, 0, (int)settings.lease_ms * 3 / 2);
     load_await_writes();
     ck_assert_msg(!load_first_elsewhere_us(), "%s: another node than %d acknowledged writes", name, p + 1);
   } else {

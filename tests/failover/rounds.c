@@ -73,7 +73,7 @@ static uint64_t failover(const char *kind, int number) {
   load_await_writes();
   if (strcmp(kind, "slow") == 0) {
     etcd_slow(true);
-    poll(NULL, 0, (int)settings.lease_ms);
+    poll(NULL, 0, (int)settings.lease_ms * 2);
     ck_assert_msg(await_cluster() == first_primary, "slow: node %d has lost its lease", first_primary + 1);
   }
   const uint64_t settling_ms = wall_ms(); /* a stall can make a short lease expire even before the fault */
@@ -198,7 +198,7 @@ static void paused(int number) {
   for (int i = 0; i < NODES; i++) AWAIT("the pause to be seen", knows_of_pause(i));
   const int l = await_cluster();
   node_kill9(l);
-  for (uint64_t until = now_us() + (settings.lease_ms + 3000) * 1000ull; now_us() < until; poll(NULL, 0, 100))
+  for (uint64_t until = now_us() + settings.lease_ms * 1600ull; now_us() < until; poll(NULL, 0, 100))
     ck_assert_msg(leader() < 0, "node %d took over while failover was paused", leader() + 1);
   ck_assert_int_eq(tool("resume", true), 0);
   AWAIT("a failover after the pause", leader() >= 0);

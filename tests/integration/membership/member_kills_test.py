@@ -99,7 +99,7 @@ class Cluster(Processes):
             node.freeze()
         command = self.cli(primary, *words)
         if needs_followers:
-            time.sleep(self.random.uniform(0, 0.06))
+            time.sleep(0.3)  # later than kill_at_random, so that the command is usually waiting for them
         else:
             await_("the record or a refusal", lambda: command.poll() is not None or status(primary).get("membership", {}).get("pending"))
         victim.kill()

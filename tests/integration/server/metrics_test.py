@@ -12,6 +12,7 @@ import pathlib
 import random
 import re
 import resource
+import select
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -157,7 +158,10 @@ def a_slow_disk_shows_where_it_is(primary, follower):
     with disk_hangs(follower), primary.connect() as client:
         here = Change(primary)
         client.call("DW.MODE", "SYNC", 1, "TIMEOUT", int(HELD_S * 1000))
-        clock.time_out_once_logged(primary, client, "SET k v", timeout_s=HELD_S + 0.001)  # the metric is rounded
+        with clock.stopped():
+            clock.time_out_once_logged(primary, client, "SET k v", timeout_s=HELD_S - 0.01)
+            assert not select.select([client.socket], [], [], 0.2)[0], "the write has timed out early"
+            clock.skip(0.011)  # the metric is rounded
         says(client.raw().decode(), "INDOUBT")
         here.one_was_held("commit", "sync")
 

@@ -5,6 +5,7 @@
 #include "dabbawal_admin.h"
 #include "dabbawal_collections.h"
 #include "dabbawal_prepared.h"
+#include "tests/preload/clock.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 #include "wal/base/status.h"
@@ -73,10 +74,12 @@ START_TEST(a_staleness_bound_applies_at_the_weaker_levels) {
 }
 END_TEST
 
-/* dw_close waits only two seconds for the logger. */
+/* dw_close passes the remaining lines to the logger, but waits only two seconds for it. */
 static void close_after_logging(dw_engine *db) {
-  engine_log_flush(db, 60000);
-  ck_assert_int_eq(dw_close(db), DW_OK);
+  test_clock_slow_down(30);
+  const int rc = dw_close(db);
+  test_clock_resume();
+  ck_assert_int_eq(rc, DW_OK);
 }
 
 static char kept[600]; /* the names in each warning of dw_options_change; complete once the engine is closed */
@@ -219,6 +222,7 @@ START_TEST(whatever_is_missing_has_a_message) {
 END_TEST
 
 int main(void) {
+  test_clock_start();
   Suite *s = suite_create("options_and_messages");
   TCase *t = tcase_create("calls");
   tcase_set_timeout(t, 120);

@@ -266,10 +266,12 @@ START_TEST(it_reads_as_any_engine_does_and_refuses_to_write_with_the_reason) {
   dw_read_options ro = {.consistency = DW_SESSION, .min_lsn = 2, .wait_ms = 60000};
   ck_assert_int_eq(dw_get(reader, &ro, "a", 1, &v), DW_OK);
   dw_value_release(&v);
+  const double began_s = mono_s();
   ro.min_lsn = 3; /* will never be there: nobody waits for it */
   ck_assert_int_eq(dw_get(reader, &ro, "a", 1, &v), DW_STALE);
   ro.consistency = DW_STRONG;
   ck_assert_int_eq(dw_get(reader, &ro, "a", 1, &v), DW_STALE);
+  ck_assert_double_lt(mono_s() - began_s, ro.wait_ms / 1000.0);
   dw_status s;
   dw_status_get(reader, &s);
   ck_assert_uint_eq(s.applied_lsn, 2);
