@@ -5,7 +5,9 @@ usage: dw_test.py SOURCE_DIR
 
 import os
 import resource
+import select
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -157,6 +159,29 @@ def a_test_gets_enough_descriptors_and_no_proxy_for_loopback():
     assert done.stdout.endswith("\n1 passed, 0 failed\n"), done.stdout
 
 
+def an_unsuitable_temporary_directory_is_refused():
+    root = with_tests({"release": {"fine": "true"}})
+    for directory, reason in ("/" + "x" * 100, "at most 100 bytes"), ("/a b", "no space"), ("/proc", "256 MiB of free space"):
+        done = dw(root, "test", "--release", "fine", TMPDIR=directory)
+        assert done.returncode == 1 and reason in done.stdout, done.stdout
+
+
+def a_killed_runner_leaves_no_daemon():
+    """The daemon keeps a pipe open. The third test kills the runner after the daemon has started."""
+    tests = {"first": "exec 3>$PIPE; sleep 1000 & echo $! >&3; : >started; wait", "second": "until test -e started; do sleep 0.01; done",
+             "third": "kill -9 $PPID"}
+    root = with_tests({"release": tests}, """set_tests_properties(first PROPERTIES COST 9)
+                                             set_tests_properties(second PROPERTIES FIXTURES_SETUP f)
+                                             set_tests_properties(third PROPERTIES FIXTURES_REQUIRED f)""")
+    os.mkfifo(root / "pipe")
+    with open(os.open(root / "pipe", os.O_RDONLY | os.O_NONBLOCK)) as pipe:
+        assert dw(root, "test", "--release", "first|third", PIPE=f"{root}/pipe").returncode == 1
+        daemon = int(pipe.readline())
+        if not select.select([pipe], [], [], 60)[0]:
+            os.kill(daemon, signal.SIGKILL)
+            sys.exit("the daemon is still running")
+
+
 def locks_and_fixtures_order_the_tests():
     alone = "mkdir ../held && sleep 0.2 && rm -r ../held"
     tests = {"needs": "test -e installed", "installs": "sleep 0.2; touch installed", "first": alone, "second": alone}
@@ -205,7 +230,8 @@ with tempfile.TemporaryDirectory(prefix="dw-dw-") as WORK:
     for test in (each_command_has_its_own_list, services_are_neither_started_nor_enabled, other_distributions_need_no_dpkg,
                  warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted,
                  a_sanitizer_report_of_a_daemon_fails_its_test, a_deadlock_ends_with_the_stacks_of_all_processes,
-                 a_test_gets_enough_descriptors_and_no_proxy_for_loopback, locks_and_fixtures_order_the_tests,
+                 a_test_gets_enough_descriptors_and_no_proxy_for_loopback, an_unsuitable_temporary_directory_is_refused,
+                 a_killed_runner_leaves_no_daemon, locks_and_fixtures_order_the_tests,
                  tests_that_compute_are_not_starved_by_other_programs,
                  a_deterministic_test_runs_again_only_if_it_has_failed_or_changed):
         test()

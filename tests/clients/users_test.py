@@ -195,7 +195,7 @@ def by_the_command_line(processes, node):
     tool("user", "grant", at, "shop", "write")
     expect("FLUSHALL after a grant", ask_as(node, "shop", "first", "FLUSHALL")[:7], b"-NOPERM")
     tool("user", "list", at, says=" -@all +@read +@write -@dangerous -getdel +keys\n")
-    local = subprocess.run(["redis-cli", "-s", f"{processes.dir}/{node.name}/admin.sock", "CLIENT", "INFO"], capture_output=True, text=True, check=True)
+    local = subprocess.run(["redis-cli", "-s", "admin.sock", "CLIENT", "INFO"], cwd=node.dir, capture_output=True, text=True, check=True)
     expect("CLIENT INFO on the local socket", dict(field.split("=") for field in local.stdout.split())["user"], "(local-socket)")
     tool("user", "password", at, "shop", "--keep", NEW_PASSWORD="second")
     expect("the password that is kept", ask_as(node, "shop", "first", "GET", "early"), b"$1\r\n1\r\n")

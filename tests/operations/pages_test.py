@@ -267,7 +267,7 @@ def full_disk(site, page):
     site.do("cli db1 SET shop:old 1\n#> OK")
     await_("a write is refused", refuses)
     # If only large writes are refused, the node reports a full disk for just a second after each, so a client keeps trying.
-    client = site.run("client", "bash", "-c", f"exec redis-cli -s {disk}/shop/admin.sock -r -1 -i 0.2 -x SET shop:large < <(openssl rand 1000000)")
+    client = site.run("client", "bash", "-c", f"cd {disk}/shop; exec redis-cli -s admin.sock -r -1 -i 0.2 -x SET shop:large < <(openssl rand 1000000)")
     page.run("Recover from a full disk")
     client.kill()
     for heading in "Delete keys", "Switch over", "Restart":

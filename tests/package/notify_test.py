@@ -31,7 +31,7 @@ class Service(Node):
         self.flags = options
         self.stuck = f"{processes.dir}/{name}.stuck"
         os.mkdir(self.stuck)
-        self.manager = f"{'@' if abstract else ''}{processes.dir}/{name}.sock"
+        self.manager = f"{'@' if abstract else ''}/proc/{os.getpid()}/cwd/{name}.sock"  # processes.dir may be too long
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind(re.sub("^@", "\0", self.manager))
         self.said = queue.Queue()
@@ -193,7 +193,7 @@ def a_deadlock_starves_the_watchdog(processes):
 
 
 def a_service_manager_that_is_not_there_costs_a_warning(processes):
-    for name, address, warning in (("gone", f"{processes.dir}/nobody", "cannot send the notification READY=1"),
+    for name, address, warning in (("gone", f"/proc/{os.getpid()}/cwd/nobody", "cannot send the notification READY=1"),
                                    ("odd", "nonsense", "is not the address")):
         node = Service(processes, name).run(f"NOTIFY_SOCKET={address}")
         await_(warning, lambda node=node, warning=warning: warning in node.log() and "ready role=" in node.log())

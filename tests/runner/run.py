@@ -6,7 +6,9 @@ usage: run.py [--tier quick|rest|all] [--match REGEX] [--list] [--results FILE] 
 import argparse
 import os
 import resource
+import shutil
 import signal
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -17,7 +19,10 @@ from tiers import is_quick
 
 CPUS = len(os.sched_getaffinity(0))
 MAX_TIMED = 3 * CPUS
-DESCRIPTORS = 8192  # shells often allow only 1024, and a script holds up to 512 ports
+MIN_DESCRIPTORS, DESCRIPTORS = 1024, 8192  # shells often allow only 1024, and a script holds up to 512 ports
+MAX_TMPDIR_BYTES, MIN_FREE_MIB = 100, 256
+# Keeps the last line that it reads, and ends those process groups when the runner has gone. Check passes SIGTERM on to its case.
+END_ORPHANS = "while read -r line; do groups=$line; done; kill -s CONT -- $groups; kill -s TERM -- $groups"
 TICK_S = 0.04
 SETTLE_S = 0.3  # how long a new test needs to show its load
 
@@ -99,9 +104,12 @@ class Queue:
 
     def __iter__(self):
         """Yields each job when it has ended."""
+        guard = subprocess.Popen(["sh", "-c", END_ORPHANS], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                                 text=True, start_new_session=True)
         try:
             while self.waiting or self.running:
                 self.start_next()
+                print(*(-job.process.pid for job in self.running), file=guard.stdin, flush=True)
                 time.sleep(TICK_S)
                 self.measure_demand()
                 for job in [job for job in self.running if job.poll()]:
@@ -110,6 +118,8 @@ class Queue:
         finally:
             for job in self.running:
                 job.kill()
+            guard.kill()
+            guard.wait()
 
 
 def select(arguments):
@@ -118,6 +128,19 @@ def select(arguments):
         return tests
     quick = arguments.variants[0]  # the quick tier runs in the first build only
     return [test for test in tests if (test.variant == quick and is_quick(test.name)) == (arguments.tier == "quick")]
+
+
+def prepare_machine():
+    """Refuses a machine on which tests would fail for reasons that their output does not show."""
+    directory = os.environ.get("TMPDIR") or "/tmp"
+    if len(os.fsencode(directory)) > MAX_TMPDIR_BYTES or " " in directory:
+        sys.exit(f"TMPDIR must have at most {MAX_TMPDIR_BYTES} bytes and no space: {directory}")
+    if not os.path.isdir(directory) or shutil.disk_usage(directory).free < MIN_FREE_MIB << 20:
+        sys.exit(f"The tests need a directory {directory} with {MIN_FREE_MIB} MiB of free space. TMPDIR selects another one.")
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard < MIN_DESCRIPTORS:
+        sys.exit(f"The tests need {MIN_DESCRIPTORS} file descriptors, but the hard limit (ulimit -Hn) is {hard}.")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(DESCRIPTORS, hard)), hard))
 
 
 def main():
@@ -132,8 +155,7 @@ def main():
     if arguments.list:
         print(*(test.title for test in tests), sep="\n", end="\n" if tests else "")
         return
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(DESCRIPTORS, hard)), hard))
+    prepare_machine()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with open(arguments.results, "a", buffering=1) as results:
         for number, job in enumerate(Queue(tests, full_stacks=bool(arguments.match)), 1):

@@ -198,12 +198,14 @@ void daemon_kill9_all(struct daemon_proc *const *d, int n) {
 void process_pause(pid_t pid, bool on) {
   if (pid <= 0) return;
   kill(pid, on ? SIGSTOP : SIGCONT);
-  if (on) waitpid(pid, NULL, WUNTRACED); /* its threads stop one by one */
+  /* Its threads stop one by one. WNOWAIT keeps the status of a crash for daemon_kill9. */
+  if (on) waitid(P_PID, (id_t)pid, &(siginfo_t){0}, WSTOPPED | WEXITED | WNOWAIT);
 }
 
 int daemon_stop(struct daemon_proc *d) {
   int status = 0;
   if (d->pid <= 0) return -1;
+  kill(d->pid, SIGCONT); /* first, because a later one could cancel LeakSanitizer's stop of the threads */
   kill(d->pid, SIGTERM);
   waitpid(d->pid, &status, 0);
   d->pid = 0;
@@ -211,6 +213,13 @@ int daemon_stop(struct daemon_proc *d) {
 }
 
 /* ---- RESP ---------------------------------------------------------------------------------------- */
+
+/* Check skips the teardown after a failed assertion, so daemon_kill9 would never name the crash. */
+static void name_crashed_child(void) {
+  siginfo_t info = {0};
+  if (!waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) && info.si_code != CLD_EXITED && is_crash(info.si_status))
+    fprintf(stderr, "process %d has crashed: %s\n", (int)info.si_pid, strsignal(info.si_status));
+}
 
 int resp_connect(int port) {
   return resp_connect_to(NULL, port, 60000);
@@ -226,6 +235,7 @@ int resp_connect_to(const char *host, int port, unsigned patience_ms) {
   setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &tv, sizeof tv); /* of connect, too */
   if (connect(fd, (struct sockaddr *)&a, sizeof a) == 0) return fd;
   close(fd);
+  name_crashed_child();
   return -1;
 }
 

@@ -72,7 +72,9 @@ void etcd_start(struct etcd_proc *e, const char *dir) {
     _exit(127);
   }
   for (int i = 0; i < 3000 && !healthy(e); i++) {
-    ck_assert_msg(waitpid(e->pid, NULL, WNOHANG) == 0, "etcd ended at once: is etcd-server installed? See %s", e->log);
+    int status = 0;
+    if (waitpid(e->pid, &status, WNOHANG))
+      ck_abort_msg("etcd has %s. See %s", WEXITSTATUS(status) == 127 ? "not been found" : "ended", e->log);
     poll(NULL, 0, 10);
   }
   ck_assert_msg(healthy(e), "etcd did not become healthy: %s", e->log);

@@ -1,6 +1,8 @@
 #include "tests/support/ports.h"
 
 #include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -17,6 +19,10 @@ int test_pick_port(void) {
     struct sockaddr_in a = {
         .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+      perror("test_pick_port: socket");
+      abort();
+    }
     if (bind(fd, (struct sockaddr *)&a, sizeof a)) {
       close(fd);
       continue;

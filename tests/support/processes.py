@@ -113,7 +113,7 @@ class Processes:
         return p
 
     def __exit__(self, failed, *_):
-        daemons = [p for p in self.running if p.returncode is None and "dabbawal" in os.path.basename(p.args[0])]
+        daemons = [p for p in self.running if "dabbawal" in os.path.basename(p.args[0])]
         watchdog = os.environ.get("DW_PRINT_STACKS")  # the test runner sets it
         if failed in (SystemExit, TimeoutError, subprocess.TimeoutExpired) and watchdog:
             for p in daemons:

@@ -5,6 +5,7 @@ import contextlib
 import inspect
 import json
 import os
+import signal
 import socket
 import sys
 import threading
@@ -27,6 +28,9 @@ def chosen(*scenes):
 
 def play(*scenes, kind=Node):
     """Runs each in a new current directory. A parameter named `processes` gets its Processes, and the others get the nodes n1, n2 and so on."""
+    for number in signal.SIGTERM, signal.SIGHUP:
+        if signal.getsignal(number) == signal.SIG_DFL:
+            signal.signal(number, signal.default_int_handler)  # so that the scene ends its daemons
     for scene in chosen(*scenes):
         cpu_before = sum(os.times()[:4])
         with Processes("scene") as processes, contextlib.chdir(processes.dir):
