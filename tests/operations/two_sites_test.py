@@ -15,7 +15,6 @@ import pathlib
 import re
 import subprocess
 import sys
-import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
@@ -28,6 +27,7 @@ from sites import MAIN, RECOVERY, THIRD, Sites
 REAL = "--real" in sys.argv
 QUICK_OPTIONS = "--heartbeat=100ms", "--peer-timeout=60s", "--lease-ttl=60s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0"
 REGION_TIMEOUT_S = 10
+SKIPPED_S = 0 if REAL else REGION_TIMEOUT_S
 BLOCKS = dict(hosts.Page(None, "operations/two-sites.md").left)
 
 
@@ -66,12 +66,6 @@ class Cluster(Sites):
             self.move_etcd_leader(site)
         super().lose(site, silent=REAL)
 
-    def pass_region_timeout(self):
-        """It takes several steps, because a returning region starts over if a write waits for half of the timeout."""
-        for _ in range(0 if REAL else 4):
-            time.sleep(0.1)
-            clock.skip(REGION_TIMEOUT_S / 4)
-
     def await_primary_in(self, site):
         return await_(f"a primary in {site}", lambda: next((n for n in self.nodes if n.site == site and n.is_primary()), None))
 
@@ -89,8 +83,7 @@ class Cluster(Sites):
     def go_back(self):
         primary = self.await_followers(3)
         if primary is not self.db1:
-            if primary.status()["regions"]["protection"] != "full":
-                self.pass_region_timeout()
+            clock.await_region(primary, MAIN, in_sync=True, timeout_s=SKIPPED_S)
             self.await_protection("full")
             self.follow_guide("The way back", primary)
         self.await_writes(MAIN, 5)
@@ -110,7 +103,7 @@ def continue_without_either_site():
         c.go_back()
         c.await_protection("full")
         c.lose(RECOVERY)
-        c.pass_region_timeout()
+        clock.await_region(c.db1, RECOVERY, in_sync=False, timeout_s=SKIPPED_S)
         c.await_protection("reduced")
         c.follow_guide("The recovery site")
         c.assert_nothing_lost()
@@ -137,7 +130,7 @@ def lose_the_second_site():
     with Cluster() as c:
         c.set_up(continues=True)
         c.wan.cut(MAIN, RECOVERY)
-        c.pass_region_timeout()
+        clock.await_region(c.db1, RECOVERY, in_sync=False, timeout_s=SKIPPED_S)
         c.await_protection("reduced")
         c.await_writes(MAIN, 5)
         Sites.lose(c, MAIN, silent=REAL)  # etcd's leader cannot be moved while the link is cut

@@ -96,3 +96,23 @@ def time_out_once_logged(node, client, *commands, timeout_s):
         client.send(*commands)
         node.await_lsn("written_lsn", lsn + 1)
         skip(timeout_s)
+
+
+def await_region(node, region, in_sync, timeout_s):
+    """Skips the region timeout in steps, until the node reports the region as in sync or as out of sync.
+
+    A returning region starts over if a write waits for half of the timeout, so its followers must keep up with the steps.
+    It skips at most twice the timeout and then only waits, because a node that stalls meanwhile must not lose its lease."""
+    steps_left, awaited_lsn = 16, 0
+
+    def reached(status):
+        nonlocal steps_left, awaited_lsn
+        if any(r["name"] == region and r["in_sync"] == in_sync for r in status["regions"]["list"]):
+            return True
+        keeps_up = all(f["received_lsn"] >= awaited_lsn for f in status.get("followers", ()) if f["region"] == region)
+        if steps_left and (keeps_up or not in_sync):
+            steps_left, awaited_lsn = steps_left - 1, status["written_lsn"]
+            skip(timeout_s / 8)
+        return False
+
+    node.await_status(f"{region} {'in' if in_sync else 'out of'} sync", reached)

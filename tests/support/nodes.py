@@ -477,6 +477,10 @@ class Etcd(Server):
         found = self.call("kv/range", key=key).get("kvs")
         return base64.b64decode(found[0].get("value", "")).decode() if found else None
 
+    def revoke_lease(self, node_id, cluster="shop"):
+        """Ends the lease of a member that has its key. etcd keeps the real time, so a skip of the clock does not do that."""
+        self.call("lease/revoke", ID=self.call("kv/range", key=f"/dabbawal/{cluster}/members/{node_id}")["kvs"][0]["lease"])
+
     def add_users(self, password):
         """Adds root, and dw with that password and access to the keys of all clusters."""
         for name, secret in ("root", "root"), ("dw", password):

@@ -7,11 +7,10 @@ import pathlib
 import signal
 import subprocess
 import sys
-import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from nodes import dabbawal, start_cluster
+from nodes import await_primary, dabbawal, start_cluster
 from processes import HOST, PATIENCE_S, await_
 from scenes import PASSWORD, add_user, play
 from sites import Etcd, Refused
@@ -19,7 +18,7 @@ from sites import Etcd, Refused
 FAILED, REFUSED, INTERRUPTED = 1, 6, 130
 LONG = ("--hold=10m", "--deadline=1h")
 LEASE_S = 30
-REGION_TIMEOUT_S = 6  # a skip of 10 seconds could end a TLS handshake of the command
+REGION_TIMEOUT_S = 6
 
 
 def command(node, *words):
@@ -51,28 +50,28 @@ def await_step_down(primary):
     primary.await_status("the end of its lease", lambda status: status["fenced"] or status["role"] != "primary")
 
 
-def revoke_leases(etcd, *isolated):
-    """etcd keeps the real time, so a skip does not end a lease there. The first node is the primary."""
-    for node in reversed(isolated):
-        etcd.call("lease/revoke", ID=etcd.call("kv/range", key=f"/dabbawal/shop/members/{node.name[1:]}")["kvs"][0]["lease"])
-
-
 def fail_over(etcd, isolated, *others):
+    """If a voter stalls, the first promotion fails, and the nodes need another one in real time."""
     def promotions():
         return sum(node.log().count("starting promotion") for node in others)
 
     before = promotions()
     await_step_down(isolated)
-    revoke_leases(etcd, isolated)
+    etcd.revoke_lease(isolated.status()["node_id"])
     await_("a promotion", lambda: promotions() > before)
     clock.skip(9)  # it waits 12 seconds for the isolated node, and the other voter needs the rest to respond
 
 
-def pass_region_timeout():
-    """It takes several steps, because a returning region starts over if a write waits for half of the timeout."""
-    for _ in range(4):
-        time.sleep(0.1)
-        clock.skip(REGION_TIMEOUT_S / 4)
+def pass_deadline(isolated, primary):
+    """Each skip follows a renewal, so that the primary keeps its lease."""
+    def passed(status):
+        if not status["drill"] or status["drill"]["state"] != "isolated":
+            return True
+        if primary.status()["coordinator"]["lease_left_ms"] > 20000:
+            clock.skip(min(10, status["drill"]["deadline_in_ms"] / 1000))
+        return False
+
+    isolated.await_status("the deadline", passed)
 
 
 class Drill:
@@ -101,13 +100,24 @@ def await_verdict(processes, words, refusal=None):
     await_(refusal or "the drill to be safe", matches)
 
 
+def start_drill(processes, primary, *words):
+    """The command refuses a drill if a follower lags by a second, so the nodes' clock is slow until it has checked that."""
+    primary.await_status("no lag", lambda status: not any(f["lag_lsns"] for f in status["followers"]))
+    with clock.slowed():
+        drill = Drill(processes, *words)
+        drill.process.stderr.readline()  # the first event, or the end of the command
+    return drill
+
+
 def is_undone(nodes):
     statuses = [node.status() for node in nodes]
     return statuses[0]["takes_writes"] and not any(s["drill"] for s in statuses) and command(nodes[0], "KEYS", "*") == ["dabbawal:drill:mine"]
 
 
+@clock.controlled()
+@clock.slowed(10)  # a drill's switchover waits only 2.5 seconds for the primary, and a lag of one second prevents a drill
 def a_switchover_without_etcd(n1, n2, processes):
-    nodes = start_regions((n1, n2), "ab", "--cluster-name=shop")
+    nodes = start_regions((n1, n2), "ab", "--cluster-name=shop", "--heartbeat=50ms")
     failover = ("failover", n2.address)
     await_verdict(processes, failover)
     epoch = n1.status()["epoch"]
@@ -156,7 +166,7 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
     for name in "n1", "n2", "n3":
         dabbawal("certs", "node", name, HOST)
     etcd = Etcd(processes).start()
-    nodes = start_regions((n1, n2, n3), ("main", "main", "far"), *failover_flags(etcd),
+    nodes = start_regions((n1, n2, n3), ("main", "main", "far"), *failover_flags(etcd), "--login-timeout=60s",
                           own=lambda node: (f"--tls-dir=certs/node-{node.name}",))
     for user, *rules in ("root", "+@all", "~*"), ("viewer", "+@monitor"), ("operator", "+@admin"):
         add_user(n1, user, *rules)
@@ -169,14 +179,15 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
     dabbawal("cluster", "set", "./n1", "on-region-loss=continue")
     await_verdict(processes, main)
     for user, reason in ("viewer", "cannot start the drill"), ("operator", "cannot write and read"):
-        report = Drill(processes, *main, f"--user={user}").report(FAILED)
+        report = start_drill(processes, n1, *main, f"--user={user}").report(FAILED)
         assert reason in report["reasons"][0] and report["restored"] is None and is_undone(nodes), report
 
-    drill = Drill(processes, *main, "--hold=0", "--max-rto=1m", "--deadline=1h").await_event("isolated n2")
-    revoke_leases(etcd, n1, n2)
+    drill = start_drill(processes, n1, *main, "--hold=0", "--max-rto=1m", "--deadline=1h").await_event("isolated n2")
+    etcd.revoke_lease(2)
+    etcd.revoke_lease(1)  # last, because it starts the failover
     drill.await_event("waiting for the original state")
     n3.await_followers(2, counting=False)
-    pass_region_timeout()
+    clock.await_region(n1, "main", in_sync=True, timeout_s=REGION_TIMEOUT_S)  # n1 then starts a switchover, which a skip could end
     report = drill.report()
     assert report["isolated"] == ["n1", "n2"] and report["primary_during_fault"] == "n3" and report["probes_lost"] == 0, report
     assert n3.status()["coordinator"]["failovers"] >= 1
@@ -190,13 +201,13 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
         assert ("failover-limit" in [f["finding"] for f in n1.status()["findings"]]) == (limit == 1)
 
     await_verdict(processes, far)
-    drill = Drill(processes, *far, *LONG).await_event("isolated n3")
-    pass_region_timeout()
+    drill = start_drill(processes, n1, *far, *LONG).await_event("isolated n3")
+    clock.await_region(n1, "far", in_sync=False, timeout_s=REGION_TIMEOUT_S)
     await_("reduced protection", lambda: n1.status()["regions"]["reason"] == "out-of-sync")
     assert "cut off from the other nodes" in dabbawal("status", "./n3")
     drill.process.send_signal(signal.SIGINT)
     n3.await_lsn("durable_lsn", n1.status()["written_lsn"])
-    pass_region_timeout()
+    clock.await_region(n1, "far", in_sync=True, timeout_s=REGION_TIMEOUT_S)
     assert drill.report(INTERRUPTED)["restored"] and n1.status()["regions"]["reason"] != "out-of-sync" and is_undone(nodes)
     await_("full protection", lambda: n1.status()["regions"]["protection"] == "full")
     for name in "DABBAWAL_USER", "DABBAWAL_PASSWORD", "DABBAWAL_TLS_CA":
@@ -217,15 +228,14 @@ def a_killed_command_and_real_failures(n1, n2, n3, processes):
     assert command(n2, "CONFIG", "SET", "max-failovers-per-hour", 10) == "OK"
     await_verdict(processes, failover)
 
-    Drill(processes, *failover, "--hold=30s", "--deadline=50s").await_event("isolated n1").process.kill()
+    start_drill(processes, n1, *failover, "--hold=1m", "--deadline=2m").await_event("isolated n1").process.kill()
     fail_over(etcd, *nodes)
-    await_("another primary", lambda: n2.ok("/primary") or n3.ok("/primary"))
-    clock.skip(17)  # the rest of the deadline
+    pass_deadline(n1, await_primary((n2, n3)))
     await_("the nodes to undo the drill", lambda: is_undone(nodes))
     audited(n1, "the deadline has passed")
 
     await_verdict(processes, failover)
-    drill = Drill(processes, *failover, *LONG).await_event("isolated n1")
+    drill = start_drill(processes, n1, *failover, *LONG).await_event("isolated n1")
     await_step_down(n1)
     assert command(n1, "SET", "k", "v").startswith(("FENCED", "READONLY", "NOREPLICAS"))
     n3.kill()
@@ -235,7 +245,7 @@ def a_killed_command_and_real_failures(n1, n2, n3, processes):
     assert "n3 stopped answering" in report["reasons"][0] and report["restored"] and is_undone(nodes), report
 
     await_verdict(processes, failover)
-    drill = Drill(processes, *failover, *LONG).await_event("isolated n1")
+    drill = start_drill(processes, n1, *failover, *LONG).await_event("isolated n1")
     fail_over(etcd, *nodes)
     drill.await_event("acknowledges writes")
     n1.restart()

@@ -14,10 +14,10 @@ def the_first_primary_returns_after_it_has_lost_its_lease(n1, n2, n3):
     etcd = Etcd(n1.processes).start()
     flags = (*etcd.node_flags(), *peers(n1, n2, n3), "--mode", "sync")
     n1.start("--node-id", 1, *flags)
-    await_("the record of the first primary", lambda: n1.ok("/primary") and etcd.value("/dabbawal/shop/leader"))
+    await_("the keys of the first primary", lambda: n1.ok("/primary") and etcd.value("/dabbawal/shop/leader") and etcd.value("/dabbawal/shop/members/1"))
     n1.freeze()
     clock.skip(60)
-    etcd.call("lease/revoke", ID=etcd.call("kv/range", key="/dabbawal/shop/leader")["kvs"][0]["lease"])
+    etcd.revoke_lease(1)
     n1.thaw()
     n1.await_log("promotion failed")
     for number, node in ((2, n2), (3, n3)):

@@ -121,11 +121,15 @@ def expect_closed(router, *subscribers):
 
 
 def promote_past_a_frozen_peer(node):
-    """Skips the wait for that peer, which takes almost half of the timeout."""
-    command = node.processes.run("promote", "dabbawal", "promote", node.address, "--force", "--timeout", 30000)
-    node.await_log("starting promotion")
-    clock.skip(15)
-    assert command.wait(PATIENCE_S) == 0
+    """Skips the wait for that peer, which takes almost half of the timeout.
+
+    The clock is slow, because the new primary tries for only 2 seconds to tell the other follower."""
+    with clock.slowed(10):
+        command = node.processes.run("promote", "dabbawal", "promote", node.address, "--force", "--timeout", 30000)
+        node.await_log("starting promotion")
+        clock.skip(15)
+        assert command.wait(PATIENCE_S) == 0
+        node.await_followers(1)
 
 
 def time_out_the_first_of_two(nodes, router, first, second):
@@ -184,7 +188,6 @@ def a_replaced_primary_that_hangs_closes_all_subscribers(processes):
     subscriber, events = subscribe(router, "news"), subscribe(router, SETS, *nodes)
     nodes[0].freeze()
     promote_past_a_frozen_peer(nodes[1])
-    nodes[1].await_followers(1)
     nodes[1].call("PUBLISH", "news", "after a possible gap")
     nodes[1].call("SET", "a", 1)
     expect_closed(router, subscriber, events)

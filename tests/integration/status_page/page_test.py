@@ -244,7 +244,7 @@ def a_primary_that_takes_no_writes(p, page):
     old.freeze()  # a primary that answers would hand over and follow
     with concurrent.futures.ThreadPoolExecutor() as pool:
         promotion = pool.submit(dabbawal, "promote", new.address, "--timeout", "30s")
-        await_("the promotion", lambda: promotion.done() or "cmd=dw.promote" in new.call("CLIENT", "LIST"))
+        await_("the promotion", lambda: promotion.done() or "starting promotion" in new.log())
         clock.skip(13)  # the node waits that long for the frozen peer, and has as much time again for the rest
         promotion.result()
     old.thaw()
