@@ -221,6 +221,7 @@ class Server:
         return code
 
     def stop(self):
+        self.thaw()
         self.process.terminate()
         assert self.wait() == 0, f"{self.name} has exited with code {self.process.returncode}"
         return self
