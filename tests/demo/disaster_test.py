@@ -1,6 +1,6 @@
 """Runs disaster.py with timeouts that no stall of a busy machine reaches.   usage: disaster_test.py SOURCE_DIR BUILD_DIR
 
-The test ends the leases and skips the region timeout itself, so what the demo says about times and etcd does not apply.
+The test ends the leases and skips the region timeout itself, so what the demo says about times does not apply.
 """
 
 import sys
@@ -8,7 +8,8 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 import disaster
-from nodes import dabbawal
+from nodes import attempt, dabbawal
+from processes import await_
 from scenes import BUILD, play
 from sites import THIRD, Sites
 
@@ -25,13 +26,10 @@ class PatientSites(Sites):
         super().start_all()
         dabbawal("cluster", "set", self.nodes[0].far_client, f"region-timeout={REGION_TIMEOUT_S}s")
 
-    def move_etcd_leader(self, _site):
-        """The leader stays at the site that is not lost, so etcd needs no election."""
-        super().move_etcd_leader(THIRD)
-
     def lose(self, site):
         super().lose(site)
         [etcd] = self.at(THIRD)
+        await_("etcd to elect another leader", lambda: attempt(etcd.value, "/dabbawal/shop/leader"))
         etcd.revoke_lease(2)
         etcd.revoke_lease(1)  # last, because it starts the failover
 

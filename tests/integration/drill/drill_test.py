@@ -236,8 +236,9 @@ def a_killed_command_and_real_failures(n1, n2, n3, processes):
 
     await_verdict(processes, failover)
     drill = start_drill(processes, n1, *failover, *LONG).await_event("isolated n1")
-    await_step_down(n1)
     assert command(n1, "SET", "k", "v").startswith(("FENCED", "READONLY", "NOREPLICAS"))
+    n1.await_status("the renewals to stop", lambda status: status["coordinator"]["lease_left_ms"] < (LEASE_S * 4 / 5 - 2) * 1000)
+    await_step_down(n1)
     n3.kill()
     await_("writes without n3", lambda: command(n1, "SET", "dabbawal:drill:mine", "kept") == "OK")
     n3.start()
