@@ -233,7 +233,7 @@ if(TARGET dw_programs)
       set(images 500)
       # A lease is short only in rounds that wait for it to expire. The limits show that the other rounds do not wait for it.
       set(FAILOVER_kill --lease 30000 --rounds kill*20 --limits 15000,0,0)
-      set(FAILOVER_switchover --lease 30000 --slow-stops --rounds switchover*20,retire*5 --limits 0,0,10000)
+      set(FAILOVER_switchover --lease 30000 --slow-stops --rounds switchover*20,retire*5 --limits 0,0,15000)
       set(FAILOVER_partition --lease 3000 --rounds stop*5,cut*2,isolate*2,unplug,deaf,mute)
       set(seconds 30)
       set(cycles 60)

@@ -1,6 +1,6 @@
 """Runs disaster.py with timeouts that no stall of a busy machine reaches.   usage: disaster_test.py SOURCE_DIR BUILD_DIR
 
-The test ends the leases and skips the region timeout itself, so what the demo says about times does not apply.
+The test ends the leases and skips the region timeout itself, so what the demo says about times and timeouts does not apply.
 """
 
 import sys
@@ -27,6 +27,7 @@ class PatientSites(Sites):
         dabbawal("cluster", "set", self.nodes[0].far_client, f"region-timeout={REGION_TIMEOUT_S}s")
 
     def lose(self, site):
+        """The site goes silent, so the survivors stay connected to its primary. Otherwise they would wait for a whole lease."""
         super().lose(site)
         [etcd] = self.at(THIRD)
         await_("etcd to elect another leader", lambda: attempt(etcd.value, "/dabbawal/shop/leader"))

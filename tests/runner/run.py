@@ -21,7 +21,8 @@ CPUS = len(os.sched_getaffinity(0))
 MAX_TIMED = 3 * CPUS
 MIN_DESCRIPTORS, DESCRIPTORS = 1024, 8192  # shells often allow only 1024, and a script holds up to 512 ports
 MAX_TMPDIR_BYTES, MIN_FREE_MIB = 100, 256
-# Keeps the last line that it reads, and ends those process groups when the runner has gone. Check passes SIGTERM on to its case.
+# When the runner has gone, this script ends the process groups in the last line that it has read. It sends SIGTERM, which the
+# Check library passes on to the running case.
 END_ORPHANS = "while read -r line; do groups=$line; done; kill -s CONT -- $groups; kill -s TERM -- $groups"
 TICK_S = 0.04
 SETTLE_S = 0.3  # how long a new test needs to show its load

@@ -51,7 +51,7 @@ def await_step_down(primary):
 
 
 def fail_over(etcd, isolated, *others):
-    """If a voter stalls, the first promotion fails, and the nodes need another one in real time."""
+    """Ends the isolated primary's lease, and skips most of the promotion's wait. If a voter stalls, another promotion follows."""
     def promotions():
         return sum(node.log().count("starting promotion") for node in others)
 
