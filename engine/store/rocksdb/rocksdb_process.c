@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -15,9 +16,12 @@
 #include "wal/base/thread.h"
 
 #define POOLS 3
-#define THREADS 4         /* the most that an open starts: two for compactions, one for flushes, one timer */
-#define DRAIN_NS 50000000 /* idle threads exit far sooner; a compaction may take minutes */
-#define EXIT_MS 2000      /* the longest that exit() waits for calls in progress */
+#define THREADS 4    /* the most that an open starts: two for compactions, one for flushes, one timer */
+#define EXIT_MS 2000 /* the longest that exit() waits for calls in progress */
+
+#define DRAIN_MS 5000    /* idle pool threads exit far sooner, even on an overloaded machine */
+#define BUSY_DRAIN_MS 50 /* after a timeout: another RocksDB user's compaction may take minutes */
+#define LOOKS_PER_MS 4
 
 struct open_store {
   struct open_store *next;
@@ -30,6 +34,7 @@ static struct open_store *stores;
 static unsigned busy; /* the number of stores being opened or closed */
 static bool watches_fork, watches_exit;
 static bool broken;          /* an exception interrupted an open */
+static bool pool_was_busy;   /* the pool's threads did not exit before the last fork */
 static bool orphan;          /* this is a forked child that lacks RocksDB's pool and timer threads */
 static bool child_is_orphan; /* describes the fork in progress, as does `pool` */
 static int pool[POOLS];
@@ -56,34 +61,37 @@ static void resize_pool(void *to) {
   rocksdb_env_set_bottom_priority_background_threads(env(), sizes[2]);
 }
 
+/* Returns true if in doubt. */
 static bool of_pool(const char *thread) {
   char path[300], name[32] = "";
   snprintf(path, sizeof path, "/proc/self/task/%s/comm", thread);
   FILE *f = fopen(path, "re");
-  if (!f) return false;
-  bool is = fgets(name, sizeof name, f) && strncmp(name, "rocksdb:", 8) == 0; /* RocksDB names them */
+  if (!f) return true;
+  bool is = !fgets(name, sizeof name, f) || strncmp(name, "rocksdb:", 8) == 0; /* RocksDB names them */
   fclose(f);
   return is;
 }
 
+/* Returns true if in doubt. When a thread exits during the listing, Linux may leave out others, so the entries are
+ * compared with the link count, which includes each thread, "." and "..". */
 static bool pool_lives(void) {
   DIR *d = opendir("/proc/self/task");
-  bool lives = !d; /* without /proc, assume that they exist */
-  for (const struct dirent *t; d && !lives && (t = readdir(d));) lives = t->d_name[0] != '.' && of_pool(t->d_name);
-  if (d) closedir(d);
-  return lives;
+  if (!d) return true;
+  struct stat tasks = {0};
+  nlink_t entries = 0;
+  bool lives = fstat(dirfd(d), &tasks) != 0;
+  for (const struct dirent *t; !lives && (t = readdir(d)); entries++) lives = t->d_name[0] != '.' && of_pool(t->d_name);
+  closedir(d);
+  return lives || entries != tasks.st_nlink;
 }
 
 /* Stops the pool's threads. Returns false on timeout. */
 static bool empty_pool(void) {
-  const struct timespec pause = {.tv_nsec = 50000};
-  int none[POOLS] = {0};
+  const struct timespec pause = {.tv_nsec = 1000000 / LOOKS_PER_MS};
+  int none[POOLS] = {0}, looks_left = (pool_was_busy ? BUSY_DRAIN_MS : DRAIN_MS) * LOOKS_PER_MS;
   resize_pool(none);
-  for (long waited = 0; pool_lives(); waited += pause.tv_nsec) {
-    if (waited >= DRAIN_NS) return false;
-    nanosleep(&pause, NULL);
-  }
-  return true;
+  while ((pool_was_busy = pool_lives()) && looks_left--) nanosleep(&pause, NULL);
+  return !pool_was_busy;
 }
 
 /* ---- fork ---------------------------------------------------------------------------------------- */

@@ -1,4 +1,6 @@
 /* Tests what happens to the engines of a program and of its children when it forks or exits during work. */
+#include <dirent.h>
+#include <dlfcn.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
@@ -170,6 +172,51 @@ START_TEST(children_of_a_process_that_had_an_engine_open_have_their_own) {
 }
 END_TEST
 
+static _Thread_local bool is_forking;
+static bool cuts_first_listing;
+static atomic_int listings;
+static atomic_bool pool_thread_has_ended;
+
+/* Replaces the C library's. Linux also ends a listing of the threads early if one of them exits meanwhile. */
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+__attribute__((visibility("default"))) struct dirent *readdir(DIR *listing) {
+  static _Thread_local struct dirent *(*real)(DIR *);
+  if (!real) *(void **)&real = dlsym(RTLD_NEXT, "readdir");
+  struct dirent *entry = real(listing);
+  if (is_forking && entry && strcmp(entry->d_name, ".") == 0) listings++;
+  return is_forking && cuts_first_listing && listings == 1 ? NULL : entry;
+}
+
+static void *end_late(void *awaited_listings) {
+  AWAIT("the fork to look for this thread", listings >= *(int *)awaited_listings);
+  pool_thread_has_ended = true;
+  return NULL;
+}
+
+/* A child would inherit the lock that such a thread holds, and hang in dw_open or exit. */
+START_TEST(a_fork_waits_for_a_pool_thread_that_is_slow_or_missing_from_a_listing) {
+  dw_engine *e;
+  pthread_t thread;
+  cuts_first_listing = _i;
+  int awaited_listings = cuts_first_listing ? 2 : 2000; /* 2,000 take half a second */
+  ck_assert_int_eq(dw_open(dir, &opt, &e), DW_OK);
+  ck_assert_int_eq(dw_close(e), DW_OK);
+  ck_assert_int_eq(pthread_create(&thread, NULL, end_late, &awaited_listings), 0);
+  ck_assert_int_eq(pthread_setname_np(thread, "rocksdb:low"), 0);
+  is_forking = true;
+  const pid_t child = fork_now();
+  is_forking = false;
+  if (!child) {
+    EXPECT(pool_thread_has_ended);
+    EXPECT(dw_open(other, &opt, &e) == DW_OK);
+    EXPECT(dw_close(e) == DW_OK);
+    exit(3);
+  }
+  ck_assert_int_eq(status_of(child), 3);
+  pthread_join(thread, NULL);
+}
+END_TEST
+
 static void use_the_parents(dw_engine *e, dw_iter *it) {
   dw_lsn lsn;
   dw_value v;
@@ -324,6 +371,7 @@ int main(void) {
   tcase_add_test(c, a_child_keeps_no_connection_between_nodes);
   tcase_add_test(c, nor_does_it_once_its_parent_was_killed);
   tcase_add_test(c, children_of_a_process_that_had_an_engine_open_have_their_own);
+  tcase_add_loop_test(c, a_fork_waits_for_a_pool_thread_that_is_slow_or_missing_from_a_listing, 0, 2);
   tcase_add_test(c, an_engine_stays_the_parents_and_a_child_is_told_so);
   tcase_add_test(c, a_child_finds_free_what_other_threads_held_to_open);
   tcase_add_test(c, exit_while_other_threads_read_and_write_ends_well);
