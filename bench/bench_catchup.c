@@ -74,6 +74,11 @@ struct setting {
   bool disk;
 };
 
+/* A rate must not be 0, even if the writers stall for the whole interval. */
+static void await_write_after(struct load *l, double done) {
+  while ((double)load_done(l) == done) bench_sleep(0.001);
+}
+
 static void cost(const void *arg, struct measured *meanwhile, struct measured *before) {
   const struct setting *s = arg;
   open_cluster();
@@ -84,10 +89,12 @@ static void cost(const void *arg, struct measured *meanwhile, struct measured *b
   bench_sleep(0.2); /* until it runs evenly */
   double t0 = bench_s(), n0 = (double)load_done(l);
   bench_sleep(bench.seconds);
+  await_write_after(l, n0);
   double t1 = bench_s(), n1 = (double)load_done(l);
   dw_lsn target = cluster_written(cluster.primary);
   cluster_start_follower(&cluster, 0);
   cluster_await(cluster.primary, 1, target, false);
+  await_write_after(l, n1);
   double t2 = bench_s(), n2 = (double)load_done(l);
   load_stop(l, NULL);
   cluster_close(&cluster);
@@ -115,7 +122,8 @@ static void begin_catch_up(int followers, uint64_t bytes_per_s) {
 static void achieved_rate(const void *arg, struct measured *achieved, struct measured *limit) {
   begin_catch_up(1 + *(const int *)arg, (uint64_t)limit_mb * 1000000);
   const double t0 = bench_s(), before = (double)cluster_sent_bytes(cluster.primary);
-  bench_sleep(bench.seconds);
+  do bench_sleep(bench.seconds); /* the sender may stall for a whole interval */
+  while ((double)cluster_sent_bytes(cluster.primary) == before && bench_s() < t0 + 60);
   achieved->value = ((double)cluster_sent_bytes(cluster.primary) - before) / (bench_s() - t0) / 1e6;
   limit->value = limit_mb;
   cluster_close(&cluster);

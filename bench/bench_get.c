@@ -82,7 +82,7 @@ static void *get_loop(void *arg) {
   if (j->whose == LMDB) j->lmdb = lmdb_reader_new(j->in->lmdb);
   uint64_t state = j->seed;
   const char *next = j->in->keys[rnd_next(&state) % j->in->n];
-  while (bench_ns() < j->end_ns) {
+  while (!j->done || bench_ns() < j->end_ns) {
     for (int i = 0; i < LOOK_AT_CLOCK; i++, j->done++) {
       const char *key = next;
       next = j->in->keys[rnd_next(&state) % j->in->n];

@@ -62,7 +62,7 @@ static void *write_small(void *arg) {
   static const dw_write_options disk = {.durability = DW_DURABILITY_DISK};
   struct record_source from;
   source_init(&from, RECORD_HALF, s->seed);
-  for (uint64_t due = bench_ns(), now; due < s->until;) {
+  for (uint64_t due = bench_ns(), now; due < s->until || !s->latency.total;) {
     const struct record *r = source_next(&from);
     bench_sleep_until(due);
     if (dw_put(s->e, &disk, r->key, r->klen, r->val, r->vlen, NULL)) bench_die("small: %s", dw_last_error());

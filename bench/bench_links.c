@@ -188,7 +188,7 @@ static void write_to_daemon(const void *linked, struct measured *m) {
     call(&puller, "DW.LINK PAUSE source");
   }
   const double began = bench_s();
-  while (bench_s() - began < bench.seconds) write_and_probe(&keys, PIPELINE - 1, ++rounds);
+  while (!rounds || bench_s() - began < bench.seconds) write_and_probe(&keys, PIPELINE - 1, ++rounds);
   m->value = (double)rounds * PIPELINE / (bench_s() - began);
   source_free(&keys);
   remove_clusters();
@@ -237,7 +237,8 @@ static void measure_visibility(const void *arg, struct measured *visible, struct
   link_clusters(true);
   last_probe = 0;
   if (pthread_create(&watcher, NULL, watch_probes, NULL)) bench_die("cannot start a thread");
-  for (const double began = bench_s(); bench_s() - began < bench.seconds && probe < PROBES - 1; bench_sleep(0.001)) {
+  for (const double began = bench_s(); (probe < 10 || bench_s() - began < bench.seconds) && probe < PROBES - 1;
+       bench_sleep(0.001)) {
     const long due = (long)((bench_s() - began) * rate) - written, count = due < PIPELINE ? due : PIPELINE;
     write_and_probe(&keys, (int)count, ++probe);
     acknowledged_ns[probe] = bench_ns();

@@ -62,7 +62,7 @@ static void *read_loop(void *arg) {
   struct record_source s;
   source_init(&s, RECORD_HALF, 0);
   uint64_t state = j->seed, before = bench_ns();
-  while (before < j->end_ns) {
+  while (!j->done || before < j->end_ns) {
     const struct record *r = source_at(&s, rnd_next(&state) % (uint64_t)records);
     if (j->scan)
       j->plain ? rocks_scan(&reader.rocks, SCAN_RECORDS, r) : scan_engine(reader.engine, &j->options, SCAN_RECORDS, r);

@@ -43,7 +43,7 @@ class Pair:
         self.processes, self.binaries = processes, binaries
         self.listen, self.resp, self.http = free_ports(3)
         self.primary = self.start("primary", 1, "--listen", f"{HOST}:{self.listen}", "--resp", f"{HOST}:{self.resp}",
-                                  "--http", f"{HOST}:{self.http}", *MODES[mode])
+                                  "--http", f"{HOST}:{self.http}", "--ack-timeout", "60s", *MODES[mode])
         await_("the primary", lambda: http_ok(self.http, "/healthz"))
         self.follower = self.follow(2, Wan(round_trip_ms).expose("primary", self.listen) if round_trip_ms else self.listen)
 

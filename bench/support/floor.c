@@ -66,8 +66,8 @@ void floor_open(struct floor *f, uint16_t (*route)(uint16_t port)) {
 
 void floor_run(struct floor *f, double seconds) {
   char message[APPEND_BYTES] = "a small message";
-  const uint64_t end = bench_ns() + (uint64_t)(seconds * 1e9);
-  for (uint64_t before = bench_ns(); before < end;) {
+  const uint64_t start = bench_ns(), end = start + (uint64_t)(seconds * 1e9);
+  for (uint64_t before = start; before < end;) {
     memcpy(message, &before, sizeof before);
     if (pwrite(f->file, message, sizeof message, (off_t)f->at) != sizeof message || fdatasync(f->file))
       bench_die("sync: %s", strerror(errno));

@@ -90,7 +90,7 @@ static void *write_loop(void *arg) {
   source_init(&s, l->kind, t->seed);
   pthread_barrier_wait(&l->ready);
   uint64_t before = bench_ns();
-  while (!atomic_load_explicit(&l->stop, memory_order_relaxed)) {
+  while (!atomic_load_explicit(&l->stop, memory_order_relaxed) || !t->latency.total) {
     const struct record *r = source_next(&s);
     l->put(l->ctx, r);
     uint64_t after = bench_ns(); /* one clock reading a record: making one costs next to nothing */

@@ -260,6 +260,7 @@ static void run_cycle(uint64_t *rnd) {
   degraded_before = status_number(cluster.node[0].resp_port, "degraded_commits") > 0;
   draw_modes(rnd);
   load_resume(&cluster.load);
+  let_write(21, 60); /* so that each cycle has writes to lose, however slow the machine is */
   if (plan.small && draw_below(rnd, 3)) {
     struct write_mode modes[WRITERS];
     for (int i = 0; i < WRITERS; i++) modes[i] = (struct write_mode){.words = {"ASYNC", "OS"}, .count = 2};

@@ -33,6 +33,7 @@ void exact_start(void) {
 }
 
 void exact_stop(void) {
+  exact_await_enough(clients, EXACT_WRITERS + 1);
   atomic_store(&over, true);
   for (int i = 0; i <= EXACT_WRITERS; i++) pthread_join(threads[i], NULL);
 }

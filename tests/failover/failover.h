@@ -20,17 +20,17 @@
 #include "tests/support/daemons.h"
 
 #define NODES 3
-#define WAIT_MS 40000u
+#define WAIT_MS 60000u
 
 struct settings {
   int acks;
-  bool keep;         /* --on-coordinator-loss=keep */
-  bool tls;          /* between nodes */
-  bool slow_stops;   /* all clocks are slowed down while a primary stops, so that its handover has enough time */
+  bool keep;       /* --on-coordinator-loss=keep */
+  bool tls;        /* between nodes */
+  bool slow_stops; /* all clocks are slowed down while a primary stops, so that its handover has enough time */
   unsigned lease_ms;
-  int pause_ms;      /* between the requests of each client, except the eight writers while their writes succeed */
-  const char *hang;  /* libdwhang.so, for the rounds of that name; NULL: there are none */
-  bool namespaces;   /* else all on loopback, etcd behind proxies */
+  int pause_ms;     /* between the requests of each client, except the eight writers while their writes succeed */
+  const char *hang; /* libdwhang.so, for the rounds of that name; NULL: there are none */
+  bool namespaces;  /* else all on loopback, etcd behind proxies */
 };
 extern struct settings settings;
 
@@ -54,8 +54,8 @@ extern char dir[256]; /* of everything */
 extern struct daemon_proc node[NODES];
 
 void cluster_start(void);
-int cluster_stop(void);  /* by SIGTERM; not 0: a daemon's exit code was not */
-void cluster_kill(void); /* however the program ends */
+int cluster_stop(void);       /* by SIGTERM; not 0: a daemon's exit code was not */
+void cluster_kill(void);      /* however the program ends */
 void cluster_signalled(void); /* likewise, from a signal handler */
 
 bool node_ask(int i, char *reply, size_t cap, const char *words);
@@ -68,15 +68,15 @@ int await_cluster(void); /* waits until all nodes follow one primary, and return
 /* Out of reach or hung: it is not asked who leads, until it is told otherwise (-1). */
 void node_away(int i);
 void node_kill9(int i);
-int node_stop(int i); /* SIGTERM; its exit code */
+int node_stop(int i);      /* SIGTERM; its exit code */
 unsigned node_life(int i); /* grows with each kill */
 void etcd_hang(bool on);
-void etcd_slow(bool on); /* most answers take half a second */
+void etcd_slow(bool on);        /* most answers take half a second */
 void disk_hang(int i, bool on); /* a node's */
 /* `dabbawal WORDS`, with the coordinator's options if it is about the cluster; its exit code. */
 int tool(const char *words, bool about_cluster);
-/* What `from` sends to `to` arrives or not; a node, CLIENTS or ETCD. Without namespaces only between a node and etcd, and
- * both ways at once. */
+/* What `from` sends to `to` arrives or not; a node, CLIENTS or ETCD. Without namespaces only between a node and etcd,
+ * and both ways at once. */
 enum { CLIENTS = -1, ETCD = -2 };
 void cluster_pass(int from, int to, bool on);
 void cluster_plug(int i, bool on); /* the cable; namespaces only */
@@ -93,8 +93,8 @@ void load_await_writes(void); /* until the writers have had some further writes 
 void load_watch(int node);
 void load_forget_first(void);
 uint64_t load_first_elsewhere_us(void); /* 0: none yet */
-/* When the last write that the watched node acknowledged was asked for. A client may read an answer late, so only a question that came after another
- * node's answer tells that both acknowledge. */
+/* When the last write that the watched node acknowledged was asked for. A client may read an answer late, so only a
+ * question that came after another node's answer tells that both acknowledge. */
 uint64_t load_last_asked_there_us(void);
 /* The longest time without an acknowledgement, from load_gap_begin until now. */
 void load_gap_begin(void);
@@ -118,8 +118,8 @@ bool exact_verdict(int primary);
 
 /* ---- rounds.c, partition.c ------------------------------------------------------------------ */
 
-/* What a round took: a failover until the first write that somebody else acknowledged, a switchover its longest pause; 0 if
- * it is of another kind. */
+/* What a round took: a failover until the first write that somebody else acknowledged, a switchover its longest pause;
+ * 0 if it is of another kind. */
 uint64_t play_round(const char *kind, int number);
 bool is_round(const char *kind);
 

@@ -17,6 +17,7 @@
 #define READERS_PER_NODE 2
 #define CLIENT_COUNT (REGISTER_WRITERS + NODES * READERS_PER_NODE)
 #define PATIENCE_MS 1000
+#define ENOUGH 100 /* acknowledged writes, and reads of each kind */
 
 struct client {
   pthread_t thread;
@@ -25,6 +26,7 @@ struct client {
 static struct client clients[CLIENT_COUNT];
 static struct register_set set;
 static atomic_bool over;
+static atomic_ulong completed[EVENT_EVENTUAL + 1]; /* by kind; only acknowledged writes count */
 
 static bool connected(struct register_client *c) {
   if (c->wire.fd >= 0) return true;
@@ -37,7 +39,7 @@ static void *run_writer(void *arg) {
   struct register_client *c = arg;
   while (!atomic_load(&over)) {
     bool there = connected(c);
-    if (there) register_write(c);
+    if (there && register_write(c) == END_OK) completed[EVENT_WRITE]++;
     if (!there || c->wire.fd < 0 || c->elsewhere) {
       wire_close(&c->wire);
       c->node = (c->node + 1) % NODES;
@@ -51,7 +53,9 @@ static void *run_writer(void *arg) {
 static void *run_reader(void *arg) {
   struct register_client *c = arg;
   while (!atomic_load(&over)) {
+    const size_t before = c->count;
     if (!connected(c) || !register_read(c)) wire_close(&c->wire);
+    for (size_t i = before; i < c->count; i++) completed[c->events[i].kind]++;
     poll(NULL, 0, settings.pause_ms);
   }
   wire_free(&c->wire);
@@ -72,6 +76,8 @@ void registers_start(void) {
 }
 
 void registers_stop(void) {
+  for (int kind = EVENT_WRITE; kind <= EVENT_EVENTUAL; kind++)
+    AWAIT("enough writes and reads of the registers", completed[kind] > ENOUGH);
   atomic_store(&over, true);
   for (int i = 0; i < CLIENT_COUNT; i++) pthread_join(clients[i].thread, NULL);
 }
@@ -103,8 +109,6 @@ static void show(const struct event *events, size_t n) {
          "%lu EVENTUAL, %lu answered STALE\n",
          KEYS, ends[END_OK], ends[END_IN_DOUBT], ends[END_REFUSED], reads[EVENT_STRONG], reads[EVENT_BOUNDED],
          reads[EVENT_SESSION], reads[EVENT_EVENTUAL], stale);
-  ck_assert_uint_gt(ends[END_OK], 100); /* or it tested nothing */
-  for (int i = EVENT_STRONG; i <= EVENT_EVENTUAL; i++) ck_assert_uint_gt(reads[i], 100);
 }
 
 bool registers_judge(const char *log_dir) {

@@ -17,6 +17,7 @@
 
 #include "engine/core/engine.h"
 #include "tests/preload/clock.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_calls.h"
 #include "tests/support/ports.h"
@@ -274,7 +275,11 @@ START_TEST(calls_of_a_primary_and_its_follower_fail_in_turn) {
                          .err = kinds[_i].err,
                          .span = kinds[_i].span,
                          .step = fault_sample(kinds[_i].sample, false)};
-  while (fault_walk_next(&w)) one_life(&w);
+  while (fault_walk_next(&w)) {
+    const double began = mono_s();
+    do one_life(&w); /* on a busy machine, a life can end before it makes this call */
+    while (!faults_hit() && w.points <= 2 && keep_waiting(began));
+  }
   ck_assert_uint_gt(w.points, 2);
 }
 END_TEST

@@ -35,6 +35,7 @@
 #define READERS_PER_NODE 2
 #define CLIENTS (WRITERS + NODES * READERS_PER_NODE)
 #define ROUND_SECONDS 12.0 /* a fresh cluster each */
+#define EXTRA_ROUNDS 10    /* for a busy machine, on which the clients complete few operations */
 
 static double seconds_wanted = 30;
 static uint64_t seed;
@@ -320,6 +321,7 @@ static void run_round(uint64_t *rnd, int round, double seconds) {
     disturb(rnd);
   }
   poll(NULL, 0, 200);
+  if (exactly) exact_await_enough(exact, EXACT_CLIENTS);
   atomic_store(&stop, true);
   for (int i = 0; i < CLIENTS; i++) pthread_join(clients[i].thread, NULL);
   for (int i = 0; exactly && i < EXACT_CLIENTS; i++) pthread_join(exact_threads[i], NULL);
@@ -331,13 +333,21 @@ static void run_round(uint64_t *rnd, int round, double seconds) {
   env_remove_tree(env_posix(), path);
 }
 
+static bool has_done_enough(void) {
+  for (int i = 0; i < 4; i++)
+    if (total.reads[i] <= 100) return false;
+  return total.writes > 500;
+}
+
 START_TEST(every_history_is_one_that_the_promises_allow) {
   uint64_t rnd = seed;
   signal(SIGPIPE, SIG_IGN);
   snprintf(dir, sizeof dir, "%s/dw-histories-XXXXXX", getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
   ck_assert_ptr_nonnull(mkdtemp(dir));
-  for (int round = 0; seconds_wanted > 0.5; round++, seconds_wanted -= ROUND_SECONDS)
-    run_round(&rnd, round, seconds_wanted < ROUND_SECONDS ? seconds_wanted : ROUND_SECONDS);
+  int round = 0;
+  for (; seconds_wanted > 0.5; seconds_wanted -= ROUND_SECONDS)
+    run_round(&rnd, round++, seconds_wanted < ROUND_SECONDS ? seconds_wanted : ROUND_SECONDS);
+  for (int i = 0; i < EXTRA_ROUNDS && !has_done_enough(); i++) run_round(&rnd, round++, ROUND_SECONDS);
   printf("%lu operations, seed %llu: %lu writes, %lu in doubt, %lu refused; reads: %lu STRONG, %lu BOUNDED, %lu "
          "SESSION, %lu EVENTUAL, "
          "%lu answered STALE; %lu kills of the primary, %lu of followers, %lu links cut, %lu stalled, %lu processes "
@@ -346,8 +356,7 @@ START_TEST(every_history_is_one_that_the_promises_allow) {
          total.events, (unsigned long long)seed, total.writes, total.in_doubt, total.refused, total.reads[0],
          total.reads[1], total.reads[2], total.reads[3], total.stale, total.kills[0], total.kills[1] + total.kills[2],
          total.cuts, total.stalls, total.pauses);
-  for (int i = 0; i < 4; i++) ck_assert_uint_gt(total.reads[i], 100);
-  ck_assert_uint_gt(total.writes, 500);
+  ck_assert_msg(has_done_enough(), "the clients have completed too few operations");
   env_remove_tree(env_posix(), dir);
 }
 END_TEST

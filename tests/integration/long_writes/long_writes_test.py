@@ -170,14 +170,17 @@ def a_key_that_expires_meanwhile_is_not_renewed(node):
 
 
 def a_script_ends_and_revives_no_key_although_keys_expire_all_the_time(node):
-    """One key expires every 5 ms. The attempt that commits must count those that expire during it as missing, and wait for that."""
+    """The attempt that commits must count the keys that expire during it as missing, and wait for that.
+
+    The keys expire at growing intervals for a minute, because a slow machine has later and longer attempts."""
     renew = f"local kept = {{}} for i = 1, 3000 do kept[i] = redis.call('PERSIST', i) end {SPIN * 5} redis.call('SET', 'at', 1, 'PX', 10^9) return kept"
     began_ms = int(node.start().call("TIME")[0]) * 1000
-    node.pipeline(*(("SET", i, 1, "PXAT", began_ms + 5 * i) for i in range(1, 3001)))
+    expires_ms = [began_ms + i + i * i // 150 for i in range(3001)]
+    node.pipeline(*(("SET", i, 1, "PXAT", expires_ms[i]) for i in range(1, 3001)))
     kept = node.call("EVAL", renew, 0)
     changes = [json.loads(line) for line in dabbawal("feed", node.resp, "--no-follow", "--from", 0).splitlines() if '"at"' in line]
     attempt_ms, committed_ms = changes[0]["expires_ms"] - 10**9, changes[0]["time_ms"]
-    last_missing_ms = began_ms + 5 * kept.count(0)
+    last_missing_ms = expires_ms[kept.count(0)]
     assert info(node, "dw_long_write_restarts") and kept == sorted(kept)
     assert attempt_ms < last_missing_ms < committed_ms, (attempt_ms, last_missing_ms, committed_ms)
 

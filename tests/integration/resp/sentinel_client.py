@@ -25,7 +25,7 @@ def step(line):
 def write():
     """One write; through errors, as applications do. Which primary took it is the library's business."""
     global written
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while True:
         try:
             writer.set("k%d" % written, "v%d" % written)
@@ -39,7 +39,7 @@ def write():
 
 
 def expect_primary(port):
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while True:
         try:
             found = sentinel.discover_master("dabbawal")
@@ -54,7 +54,7 @@ def expect_primary(port):
 
 
 def expect_replicas(wanted):
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while sorted(sentinel.discover_slaves("dabbawal")) != sorted(("127.0.0.1", p) for p in wanted):
         assert time.monotonic() < deadline, sentinel.discover_slaves("dabbawal")
         time.sleep(0.02)
@@ -62,7 +62,7 @@ def expect_replicas(wanted):
 
 def expect_news(old, new):
     wanted = b"dabbawal 127.0.0.1 %d 127.0.0.1 %d" % (old, new)
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         message = news.get_message(timeout=1)
         if message and message["type"] == "message":

@@ -26,10 +26,10 @@ def reads_see_the_writes_of_others(processes):
         for i in range(200):
             writer.send(f"SET k {i}").expect("+OK")
             reader.send("GET k", "GET k").expect("$", f"{i}\r", "$", f"{i}\r")
-        await_("the follower to serve reads", lambda n=follower: reader.call("GET", "k") and router.node(n)["reads"])
+        await_("the follower to serve reads", lambda n=follower, p=primary: reader.call("GET", "k") and router.node(n)["reads"] and calls(p, "dw.readpoint"))
         before = calls(primary, "dw.readpoint")
         reader.send(*["GET k"] * 500).expect(*["$", "199"] * 500)
-        assert before and calls(primary, "dw.readpoint") - before < 100
+        assert calls(primary, "dw.readpoint") - before < 100
         switch_over(primary, follower)
         router.await_primary(follower)
     assert not router.status()["session_reads"]

@@ -8,10 +8,12 @@
 #include <string.h>
 
 #include "dabbawal.h"
+#include "tests/support/await.h"
 #include "tests/support/checkers/registers.h"
 
 #define SHORT_MS 300
 #define LONG_MS 600000
+#define ENOUGH 20 /* operations, and also reads */
 
 typedef unsigned long long ull;
 
@@ -345,6 +347,21 @@ void exact_run(struct exact_client *c, const atomic_bool *over, bool (*connect)(
     if ((c->wire.fd < 0 && !connect(c)) || !(c->reads ? look_at_all(c) : step(c))) wire_close(&c->wire);
   }
   wire_free(&c->wire);
+  c->has_ended = true;
+}
+
+static bool has_done_enough(const struct exact_client *clients, int n) {
+  size_t count = 0, looks = 0;
+  for (int i = 0; i < n; i++) {
+    if (clients[i].has_ended) return true; /* exact_judge reports why */
+    count += clients[i].count;
+    looks += clients[i].looks;
+  }
+  return count >= ENOUGH && looks >= ENOUGH;
+}
+
+void exact_await_enough(const struct exact_client *clients, int n) {
+  AWAIT("enough counts, transfers, reservations and reads", has_done_enough(clients, n));
 }
 
 static bool read_ends(struct wire *w, struct exact_number *numbers) {
@@ -385,13 +402,9 @@ bool exact_judge(struct exact_client *clients, int n, struct wire *primary, char
   else
     good = judge_exact(all, sum.count, numbers, NUMBERS, why, cap);
   free(all);
-  if (good && (sum.count < 20 || sum.looks < 20)) {
-    snprintf(why, cap, "too little was done to tell");
-    good = false;
-  }
   printf("%zu counts, transfers and reservations, %lu attempts without an answer of use, %lu given up, %lu transfers "
          "met others, %lu "
-         "reservations expired; accounts were read %lu times\n",
+         "reservations expired; accounts were read %zu times\n",
          sum.count, sum.asked_again, sum.given_up, sum.conflicts, sum.expired, sum.looks);
   return good;
 }

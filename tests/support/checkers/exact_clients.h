@@ -26,8 +26,10 @@ struct exact_client {
   bool reads;       /* accounts alone */
   bool long_writes; /* some increments are scripts that also copy a large hash, and append to a long string */
   struct exact_event *events;
-  size_t count, cap;
-  unsigned long looks, asked_again, given_up, conflicts, expired;
+  size_t cap;
+  atomic_size_t count, looks; /* the operations and the reads that it has completed */
+  atomic_bool has_ended;
+  unsigned long asked_again, given_up, conflicts, expired;
   char wrong[400]; /* an answer that nothing allows */
 
   /* What it is about. */
@@ -46,7 +48,9 @@ void exact_init(struct exact_client *, uint64_t rnd, bool reads);
  * any node: transfers leave their sum alone. `connect` opens the wire, or does not; it is asked again each time that
  * the last connection was of no use. */
 void exact_run(struct exact_client *, const atomic_bool *over, bool (*connect)(struct exact_client *), int pause_ms);
-/* After that. The last of the n reads. `primary` is connected. Prints what was done; frees the events. */
+/* Waits until the running clients have done enough for exact_judge. The cluster must take writes. */
+void exact_await_enough(const struct exact_client *, int n);
+/* After exact_run. The last of the n reads. `primary` is connected. Prints what was done; frees the events. */
 bool exact_judge(struct exact_client *, int n, struct wire *primary, char *why, size_t cap);
 
 #endif

@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 
@@ -34,13 +35,7 @@ START_TEST(the_log_is_trimmed_to_retain_bytes_however_many_segments_there_are) {
     memset(val, i, sizeof val);
     ck_assert_int_eq(dw_put(e, NULL, "k", 1, val, sizeof val, NULL), DW_OK);
   }
-  struct timespec ts = {0, 50000000};
-  int tries = 0;
-  do {
-    nanosleep(&ts, NULL);
-    dw_status_get(e, &s);
-  } while (s.log_bytes > (80u << 20) && ++tries < 200);
-  ck_assert_uint_le(s.log_bytes, 80u << 20);
+  AWAIT("the log to be trimmed", dw_status_get(e, &s) == DW_OK && s.log_bytes <= 80u << 20);
   ck_assert_uint_ge(s.log_bytes, 70u << 20);
 }
 END_TEST

@@ -47,8 +47,7 @@ static void load_begin(struct load load[4]) {
 /* Everybody has been refused by the follower, so has got all answers of the primary, and none but these. */
 static struct load load_end(struct load load[4]) {
   struct load sum = {0};
-  for (int i = 0; i < 4; i++)
-    for (int k = 0; k < 10000 && !atomic_load(&load[i].refused); k++) usleep(1000);
+  for (int i = 0; i < 4; i++) AWAIT("a refusal", atomic_load(&load[i].refused));
   atomic_store(&stop_load, true);
   for (int i = 0; i < 4; i++) {
     ck_assert_int_ge(atomic_load(&load[i].refused), 1);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "engine/core/internal.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/role_fixture.h"
 
@@ -50,7 +51,7 @@ START_TEST(a_promoted_follower_waits_for_acks_of_a_sync_tail) {
   dw_batch_put(b, "tail", 4, "v", 1);
   ck_assert_int_eq(dw_write_async(source, &sync1, b, on_commit, &lost), DW_OK);
   dw_batch_destroy(b);
-  for (int i = 0; i < 10000 && at(source).tail.lsn < 4; i++) usleep(1000);
+  AWAIT("the write", at(source).tail.lsn >= 4);
   ck_assert_int_eq(feed(source), DW_OK);
   ck_assert_uint_eq(at(e).tail.lsn, 4);
   ck_assert_int_eq(engine_promote(e, promise_self()), DW_OK);
@@ -294,7 +295,7 @@ START_TEST(a_tail_that_is_cut_after_a_failed_promotion_takes_its_epochs_along) {
   dw_batch_put(b, "tail", 4, "v", 1);
   ck_assert_int_eq(dw_write_async(source, &sync1, b, on_commit, &a), DW_OK);
   dw_batch_destroy(b);
-  for (int i = 0; i < 10000 && at(source).tail.lsn < 4; i++) usleep(1000);
+  AWAIT("the write", at(source).tail.lsn >= 4);
   ck_assert_int_eq(engine_close(source), DW_OK);
   open_source(); /* its second epoch begins behind a commit that waits */
   ck_assert_int_eq(feed(source), DW_OK);

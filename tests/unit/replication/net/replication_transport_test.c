@@ -20,7 +20,7 @@
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
-#define WAIT_MS 10000
+#define WAIT_MS 60000
 #define MESSAGE_BYTES (8u << 20)
 
 /* One transport with a listener and at most one accepted and one dialled connection. */
