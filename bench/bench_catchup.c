@@ -76,7 +76,8 @@ struct setting {
 
 /* A rate must not be 0, even if the writers stall for the whole interval. */
 static void await_write_after(struct load *l, double done) {
-  while ((double)load_done(l) == done) bench_sleep(0.001);
+  for (const double began = bench_s(); (double)load_done(l) == done; bench_sleep(0.001))
+    if (bench_s() > began + 60) bench_die("no write has finished for a minute");
 }
 
 static void cost(const void *arg, struct measured *meanwhile, struct measured *before) {

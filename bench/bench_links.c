@@ -237,19 +237,20 @@ static void measure_visibility(const void *arg, struct measured *visible, struct
   link_clusters(true);
   last_probe = 0;
   if (pthread_create(&watcher, NULL, watch_probes, NULL)) bench_die("cannot start a thread");
-  for (const double began = bench_s(); (probe < 10 || bench_s() - began < bench.seconds) && probe < PROBES - 1;
-       bench_sleep(0.001)) {
+  const double began = bench_s();
+  for (; (probe < 10 || bench_s() - began < bench.seconds) && probe < PROBES - 1; bench_sleep(0.001)) {
     const long due = (long)((bench_s() - began) * rate) - written, count = due < PIPELINE ? due : PIPELINE;
     write_and_probe(&keys, (int)count, ++probe);
     acknowledged_ns[probe] = bench_ns();
     written += count;
   }
+  const double seconds = bench_s() - began;
   last_probe = probe;
   pthread_join(watcher, NULL);
   for (long i = 2; i <= probe; i++)
     histogram_add(&visible->latency, visible_ns[i] > acknowledged_ns[i] ? visible_ns[i] - acknowledged_ns[i] : 0);
   visible->value = histogram_us(&visible->latency, 0.99) / 1e3;
-  measured_extra(visible, "writes_per_s", (double)written / bench.seconds);
+  measured_extra(visible, "writes_per_s", (double)written / seconds);
   delay->value = round_trip_ms / 2 + 10;
   source_free(&keys);
   remove_clusters();

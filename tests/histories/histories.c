@@ -379,7 +379,7 @@ int main(int argc, char **argv) {
   fflush(stdout);
   Suite *s = suite_create("histories");
   TCase *t = tcase_create("histories");
-  tcase_set_timeout(t, 200.0 + 10.0 * seconds_wanted);
+  tcase_set_timeout(t, 200.0 + 10.0 * (seconds_wanted + EXTRA_ROUNDS * ROUND_SECONDS));
   tcase_add_test(t, every_history_is_one_that_the_promises_allow);
   suite_add_tcase(s, t);
   return check_main(s);

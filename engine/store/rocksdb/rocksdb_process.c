@@ -2,16 +2,17 @@
 #include "engine/store/rocksdb/rocksdb_process.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "engine/store/rocksdb/exception_guard.h"
+#include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -21,7 +22,7 @@
 
 #define DRAIN_MS 5000    /* idle pool threads exit far sooner, even on an overloaded machine */
 #define BUSY_DRAIN_MS 50 /* after a timeout: another RocksDB user's compaction may take minutes */
-#define LOOKS_PER_MS 4
+#define MAX_POOL_THREADS 1024
 
 struct open_store {
   struct open_store *next;
@@ -61,37 +62,54 @@ static void resize_pool(void *to) {
   rocksdb_env_set_bottom_priority_background_threads(env(), sizes[2]);
 }
 
-/* Returns true if in doubt. */
 static bool of_pool(const char *thread) {
   char path[300], name[32] = "";
   snprintf(path, sizeof path, "/proc/self/task/%s/comm", thread);
   FILE *f = fopen(path, "re");
-  if (!f) return true;
-  bool is = !fgets(name, sizeof name, f) || strncmp(name, "rocksdb:", 8) == 0; /* RocksDB names them */
+  if (!f) return false;
+  bool is = fgets(name, sizeof name, f) && strncmp(name, "rocksdb:", 8) == 0; /* RocksDB names them */
   fclose(f);
   return is;
 }
 
-/* Returns true if in doubt. When a thread exits during the listing, Linux may leave out others, so the entries are
- * compared with the link count, which includes each thread, "." and "..". */
-static bool pool_lives(void) {
+/* Returns how many it has found, or -1 without /proc. If any thread exits meanwhile, Linux may leave out others. */
+static int list_pool(int ids[MAX_POOL_THREADS]) {
   DIR *d = opendir("/proc/self/task");
-  if (!d) return true;
-  struct stat tasks = {0};
-  nlink_t entries = 0;
-  bool lives = fstat(dirfd(d), &tasks) != 0;
-  for (const struct dirent *t; !lives && (t = readdir(d)); entries++) lives = t->d_name[0] != '.' && of_pool(t->d_name);
+  if (!d) return -1;
+  int count = 0;
+  for (const struct dirent *t; count < MAX_POOL_THREADS && (t = readdir(d));)
+    if (t->d_name[0] != '.' && of_pool(t->d_name)) ids[count++] = (int)strtol(t->d_name, NULL, 10);
   closedir(d);
-  return lives || entries != tasks.st_nlink;
+  return count;
 }
 
-/* Stops the pool's threads. Returns false on timeout. */
-static bool empty_pool(void) {
-  const struct timespec pause = {.tv_nsec = 1000000 / LOOKS_PER_MS};
-  int none[POOLS] = {0}, looks_left = (pool_was_busy ? BUSY_DRAIN_MS : DRAIN_MS) * LOOKS_PER_MS;
+static bool has_exited(int thread) {
+  char path[40];
+  snprintf(path, sizeof path, "/proc/self/task/%d", thread);
+  return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+static uint64_t now_ms(void) {
+  return env_posix()->ops->mono_ns(env_posix()) / 1000000;
+}
+
+/* Returns false once the deadline has passed. */
+static bool pause_before(uint64_t deadline_ms) {
+  nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+  return now_ms() < deadline_ms;
+}
+
+/* Stops the threads of a pool with these sizes. Returns false if some may remain. It lists them first, because only
+ * then does it know how many a complete listing has. */
+static bool empty_pool(const int sizes[POOLS], uint64_t deadline_ms) {
+  int none[POOLS] = {0}, ids[MAX_POOL_THREADS], count;
+  while ((count = list_pool(ids)) < sizes[0] + sizes[1] + sizes[2])
+    if (count < 0 || !pause_before(deadline_ms)) return false;
   resize_pool(none);
-  while ((pool_was_busy = pool_lives()) && looks_left--) nanosleep(&pause, NULL);
-  return !pool_was_busy;
+  for (int i = 0; i < count; i++)
+    while (!has_exited(ids[i]))
+      if (!pause_before(deadline_ms)) return false;
+  return true;
 }
 
 /* ---- fork ---------------------------------------------------------------------------------------- */
@@ -109,7 +127,8 @@ static void prepare_fork(void) {
   child_is_orphan = orphan || in_use();
   if (!child_is_orphan && !exits()) {
     pool_sizes(pool);
-    child_is_orphan = !empty_pool();
+    pool_was_busy = !empty_pool(pool, now_ms() + (pool_was_busy ? BUSY_DRAIN_MS : DRAIN_MS));
+    child_is_orphan = pool_was_busy;
   }
   exit_guard_before_fork();
 }
@@ -196,8 +215,8 @@ static int begin_open(void) {
   int rc = DW_OK;
   if (is_orphan)
     rc = dw_fail(DW_UNSUPPORTED,
-                 "cannot open the store: this process was forked while its parent had an engine open, so it lacks "
-                 "RocksDB's background threads. Fork before opening an engine, or call exec");
+                 "cannot open the store: this process was forked while its parent had an engine open or RocksDB was "
+                 "busy, so it lacks RocksDB's background threads. Fork before opening an engine, or call exec");
   else if (is_broken)
     rc = dw_fail(DW_NO_MEMORY, "cannot open the store: an earlier open ran out of threads or memory and left RocksDB "
                                "unusable; restart this process");

@@ -187,10 +187,12 @@ __attribute__((visibility("default"))) struct dirent *readdir(DIR *listing) {
   return is_forking && cuts_first_listing && listings == 1 ? NULL : entry;
 }
 
-static void *end_late(void *awaited_listings) {
-  AWAIT("the fork to look for this thread", listings >= *(int *)awaited_listings);
+/* Plays a pool thread that waits for a CPU. */
+static void *end_late(void *arg) {
+  AWAIT("the fork", listings);
+  poll(NULL, 0, 500);
   pool_thread_has_ended = true;
-  return NULL;
+  return arg;
 }
 
 /* A child would inherit the lock that such a thread holds, and hang in dw_open or exit. */
@@ -198,10 +200,9 @@ START_TEST(a_fork_waits_for_a_pool_thread_that_is_slow_or_missing_from_a_listing
   dw_engine *e;
   pthread_t thread;
   cuts_first_listing = _i;
-  int awaited_listings = cuts_first_listing ? 2 : 2000; /* 2,000 take half a second */
   ck_assert_int_eq(dw_open(dir, &opt, &e), DW_OK);
   ck_assert_int_eq(dw_close(e), DW_OK);
-  ck_assert_int_eq(pthread_create(&thread, NULL, end_late, &awaited_listings), 0);
+  ck_assert_int_eq(pthread_create(&thread, NULL, end_late, NULL), 0);
   ck_assert_int_eq(pthread_setname_np(thread, "rocksdb:low"), 0);
   is_forking = true;
   const pid_t child = fork_now();

@@ -1,6 +1,7 @@
 /* When a follower gives way while it catches up; and in a real engine: who applies a backlog has a lower priority, and
  * nobody has one afterwards, RocksDB's threads included. */
 #include <dirent.h>
+#include <errno.h>
 #include <pthread.h>
 #include <sched.h>
 #include <stdio.h>
@@ -167,8 +168,11 @@ static int threads_at(int expected) {
     if (!comm) continue; /* it has just ended */
     (void)!fgets(name, sizeof name, comm);
     fclose(comm);
+    errno = 0;
+    const int priority = getpriority(PRIO_PROCESS, (id_t)atoi(t->d_name));
+    if (errno == ESRCH) continue;
     ours += strncmp(name, "rocksdb", 7) != 0;
-    ck_assert_int_eq(getpriority(PRIO_PROCESS, (id_t)atoi(t->d_name)), expected);
+    ck_assert_int_eq(priority, expected);
   }
   closedir(d);
   return ours;
