@@ -71,7 +71,7 @@ def restore_old_timeline(old, new, ahead):
     old.restart().set("customer", SECRET)
     old.stop()
     promote(new)
-    new.call("DW.ERASE", "PREFIX", "customer")
+    erase(new, "--prefix", "customer")  # it is in doubt if this node has followed the old one long enough to remember it
     old.start().set("customer:new", "newer")  # before the archive has the erasure, which a start would apply
     dabbawal("backup", url, "--from", new.resp)
     lsn, epoch = archive_a_write(old), old.status()["epoch"]
