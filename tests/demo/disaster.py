@@ -47,14 +47,14 @@ def acknowledged_keys(sites, site=""):
     return [key for key, _, _ in sites.acknowledged(site)]
 
 
-def set_up(sites):
+def set_up(sites, region_timeout):
     step(f"1. Two sites and a third etcd vote, each {ROUND_TRIP_MS} ms from the others (round trip)")
     sites.start_all()
     for site in MAIN, RECOVERY, THIRD:
         say(f"{site:10} " + ", ".join(f"{'node' if server in sites.nodes else 'etcd'} {server.name}" for server in sites.at(site)))
     say(f"etcd's leader is in {MAIN}, which is the slowest case")
-    say("the nodes use their default timeouts; etcd's election timeout is 500 ms, to suit the link")
-    operate("cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue")
+    say(f"the nodes use their default timeouts{', except one' if region_timeout else ''}; etcd's election timeout is 500 ms, to suit the link")
+    operate("cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue", *[f"region-timeout={region_timeout}"] * bool(region_timeout))
     if (primary := sites.await_protection("full")).site != MAIN:  # on a busy machine, the first primary can lose its lease
         operate("switchover", primary, sites.nodes[0], "--timeout", "30s")
     show_protection(sites, "full")
@@ -113,12 +113,14 @@ def verify(sites):
 def main(words=None, kind=Sites):
     parser = argparse.ArgumentParser(prog="./dw demo disaster", description=__doc__)
     parser.add_argument("--bin", default=f"{SOURCE}/build/release", help="the directory of the dabbawal programs")
-    use_programs(parser.parse_args(words).bin)
+    parser.add_argument("--region-timeout", help="a longer one keeps a pause of a busy machine from counting as the loss of a site")
+    arguments = parser.parse_args(words)
+    use_programs(arguments.bin)
     stop_on_signals()
     began = time.monotonic()
     with kind("disaster", ROUND_TRIP_MS) as sites:
         try:
-            set_up(sites)
+            set_up(sites, arguments.region_timeout)
             rto_s = lose_main_site(sites)
             fail_back(sites)
             verify(sites)

@@ -8,7 +8,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 import disaster
-from nodes import attempt, dabbawal
+from nodes import attempt
 from processes import await_
 from scenes import BUILD, play
 from sites import THIRD, Sites
@@ -21,10 +21,6 @@ class PatientSites(Sites):
         super().__init__(name, round_trip_ms, options=("--peer-timeout=60s", "--lease-ttl=60s"))
         for member in self.etcd:
             member.flags += ("--election-timeout=5000",)
-
-    def start_all(self):
-        super().start_all()
-        dabbawal("cluster", "set", self.nodes[0].far_client, f"region-timeout={REGION_TIMEOUT_S}s")
 
     def lose(self, site):
         """The site goes silent, so the survivors stay connected to its primary. Otherwise they would wait for a whole lease."""
@@ -41,7 +37,7 @@ class PatientSites(Sites):
 
 @clock.controlled()
 def the_demo_loses_no_write():
-    assert disaster.main(["--bin", BUILD], PatientSites) == 0
+    assert disaster.main(["--bin", BUILD, f"--region-timeout={REGION_TIMEOUT_S}s"], PatientSites) == 0
 
 
 play(the_demo_loses_no_write)
