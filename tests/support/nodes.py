@@ -391,6 +391,11 @@ class Node(RespServer):
             if node.peer in streaming and node.is_running() and not node.is_frozen() and not node.programs:
                 node.await_status("the primary's address", lambda status: status["primary_client"])
 
+    def await_probe(self):
+        """A new primary logs a probe write once its followers have caught up. Returns its LSN, or None without a failover."""
+        status = self.await_status("the probe write", lambda status: not status["last_failover"] or status["last_failover"]["verified"])
+        return (status["last_failover"] or {}).get("probe_lsn")
+
     def await_archived(self, lsn=None):
         """The default is its last commit. Returns the LSN."""
         lsn = lsn or self.status()["commit_lsn"]

@@ -5,6 +5,7 @@ import contextlib
 import inspect
 import json
 import os
+import random
 import signal
 import socket
 import sys
@@ -15,6 +16,8 @@ from processes import HOST, PATIENCE_S, Processes
 
 SOURCE, BUILD = map(os.path.abspath, sys.argv[1:3])
 PASSWORD = "open sesame, please"
+SPIN = "for i = 1, 2000000 do end "  # enough Lua code to leave the log leader
+FOREVER = " while true do end"
 use_programs(BUILD)
 
 
@@ -108,6 +111,16 @@ def leave_in_doubt(primary):
         hasty.call("DW.MODE", "SYNC", 1, "TIMEOUT", 100)
         clock.time_out_once_logged(primary, hasty, "SET maybe 1", timeout_s=0.1)
         says(hasty.raw().decode(), "INDOUBT")
+
+
+def lock(node, script):
+    """Returns a connection that runs the script, and then does not end it. The script then holds the locks of its keys.
+
+    A script counts as running earlier: its worker starts it again, and locks each key at its first use."""
+    mark = f"locked {random.getrandbits(64)}"
+    client = node.connect().send(("EVAL", f"{script} {SPIN} redis.log(redis.LOG_WARNING, '{mark}'){FOREVER}", 0))
+    node.await_log(mark)
+    return client
 
 
 def time_out_at_lock(node, write, *arguments, **options):

@@ -87,7 +87,7 @@ def the_primary_is_lost(c):
     c.primary = new
     c.nodes.remove(old)
     c.primary.await_followers(1)
-    c.probe_lsn = await_("the probe write", lambda: new.status()["last_failover"]["probe_lsn"])
+    c.probe_lsn = new.await_probe()
     c.answered_at.append(time.monotonic())
     for _ in range(5):
         c.write()

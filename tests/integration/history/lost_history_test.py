@@ -80,7 +80,7 @@ def a_cluster_that_starts_from_a_copy_knows_it_on_every_node(a, b, c):
         await_("the copied data", lambda: history(node) == ("", True))  # noqa: B023
     await_copied(b, a, c)
     dabbawal("promote", c.resp, "--timeout", "30s")
-    await_("the probe write", lambda: c.status()["last_failover"]["probe_lsn"])
+    c.await_probe()
     report = c.status()["last_failover"]
     assert not report["sync_writes_safe"] and not report["loss_final"], report
     await_("all nodes to know", lambda: all(history(node) == ("copy", False) for node in (a, b, c)))

@@ -16,23 +16,13 @@ from markers import Markers, await_complete, erase, pull, start_named
 from nodes import Refused, Router, dabbawal, peers
 from processes import await_
 from replays import diverge, replay_without_tokens
-from scenes import not_under_tsan, play, says, time_out_at_lock
+from scenes import FOREVER, SPIN, lock, not_under_tsan, play, says, time_out_at_lock
 
-SPIN = "for i = 1, 2000000 do end "  # enough to leave the log leader
-FOREVER = " while true do end"
 FIELDS = {f"field {i}": f"{i:04}" * 2500 for i in range(500)}  # a copy takes several commits
 
 
 def info(node, name):
     return int(node.redis.info("stats")[name])
-
-
-def lock(node, script):
-    """Returns a connection that runs the script, and then does not end it."""
-    mark = f"locked {random.getrandbits(64)}"
-    client = node.connect().send(("EVAL", f"{script} {SPIN} redis.log(redis.LOG_WARNING, '{mark}'){FOREVER}", 0))
-    node.await_log(mark)
-    return client
 
 
 def kill(node, client):

@@ -94,7 +94,8 @@ def make_lag(primary, follower):
     """Freezes the follower, and skips until its lag overloads a primary whose target is at most 100 ms.
 
     The primary then admits one normal or bulk write at a time, and four for each target."""
-    primary.call("SET", "lag", 0)  # an earlier record that awaits the follower would hold up the async writes
+    primary.await_probe()  # an earlier record that awaits the follower would hold up the async writes
+    primary.call("SET", "lag", 0)
     follower.freeze()
     primary.pipeline("DW.MODE ASYNC", "SET lag 1")
     primary.pipeline("DW.MODE ASYNC", "SET lag 2")  # its admission starts to measure the lag of the first write

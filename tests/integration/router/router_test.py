@@ -12,7 +12,7 @@ import clock
 from nodes import Node, Router, attempt, dabbawal, kill_and_promote, run, tls_context
 from processes import HOST, await_
 from routed import Raw, make_lag, new_cluster, switch_over
-from scenes import PASSWORD, SOURCE, add_user, play
+from scenes import PASSWORD, SOURCE, add_user, lock, play
 
 
 def commands_and_sessions(processes):
@@ -190,15 +190,14 @@ def refused_writes_keep_their_order(processes):
 
     # An endless script locks the key, so the first write times out again and again while the second is sent.
     c = Raw(router).send("DW.MODE ASYNC TIMEOUT 200", "SET ready 1").expect("+OK", "+OK")
-    endless = Raw(primary).send("""EVAL 'redis.call("LLEN", KEYS[1]) while true do end' 1 queued""")
-    await_("the script to run", lambda: "dw_long_writes_running:1" in primary.call("INFO"))
+    endless = lock(primary, "redis.call('LLEN', 'queued')")
     c.send("RPUSH queued a")
     await_("the timeout", lambda: router.status()["retries"])
     retries = router.status()["retries"]
     c.send("RPUSH queued b")
     await_("another timeout", lambda: router.status()["retries"] > retries)
     await_("the script to be stopped", lambda: primary.ask("SCRIPT", "KILL") == "OK")
-    endless.expect("-")
+    assert endless.raw().startswith(b"-")
     c.expect(":1", ":2")
 
     # Only the first write needs the follower, and the primary finds that out when it runs the script.
