@@ -295,10 +295,11 @@ def deletions_are_reported_on_an_idle_node(processes, store):
 
 def a_loss_is_found_and_remembered_across_restarts(processes, store):
     node = archiving_node(processes, store)
+    await_("an index", lambda: store.keys("/index/"))  # it is the last upload, so none arrives after the kill
     node.kill()
     store.objects.clear()
     node.start()
-    await_("the loss is recorded", lambda: store.keys(".loss") and store.keys("dabbawal-archive"))
+    await_("the loss is recorded", lambda: store.keys(".loss") and store.keys("dabbawal-archive") and "archive-loss" in node.problems())
     assert "lifecycle rules" in dabbawal("doctor", "--timeout", "20s", node.resp, code=6)
     node.kill()
     acknowledge_loss(node.start(), store, "emptied")

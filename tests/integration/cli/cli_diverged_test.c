@@ -138,8 +138,11 @@ START_TEST(what_only_the_old_primary_had_is_listed_shown_and_written_again) {
   done(tool(fmt("diverged list %s", a.data)));
   ck_assert_str_eq(out, "");
   done(tool(fmt("rejoin 127.0.0.1:%d --primary 127.0.0.1:%d", a.resp_port, port_b)));
-  has("OK streaming");
+  ck_assert_msg(strstr(out, "OK streaming") || strstr(out, "OK catching-up"), "%s", out);
   has("5 commits saved in DIR/diverged");
+  /* The command returns as soon as the node receives the log. */
+  AWAIT("the new primary's writes",
+        status_number(a.resp_port, "applied_lsn") == status_number(b.resp_port, "commit_lsn"));
   is(&a, "both", "as-b-says");
   ck_assert_int_eq(status_number(a.resp_port, "diverged_files"), 1);
   done(tool(fmt("diverged list 127.0.0.1:%d", a.resp_port)));

@@ -10,7 +10,9 @@
 
 #include "replication/cli/commands.h"
 #include "tests/integration/cli/programs_fixture.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
+#include "tests/support/daemons.h"
 #include "tests/support/ports.h"
 #include "wal/base/env.h"
 #include "wal/format.h"
@@ -47,6 +49,15 @@ static void await_checksum(const char *data, const char *want) {
   ck_abort_msg("%s: never %s but %s", data, want, slurp("c.out"));
 }
 
+/* What `status --json` of the node at this port says, awaited. */
+static void await_status(int resp, const char *want) {
+  for (int i = 0; i < AWAIT_S * 20; i++) {
+    if (run("s", cli_status, fmt("%d --json", resp)) == EXIT_OK && strstr(slurp("s.out"), want)) return;
+    nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
+  }
+  ck_abort_msg("the node never said %s: %s%s", want, slurp("s.out"), slurp("s.err"));
+}
+
 START_TEST(what_is_loaded_is_on_every_node_and_status_shows_it) {
   char line[400];
   pid_t p =
@@ -56,6 +67,7 @@ START_TEST(what_is_loaded_is_on_every_node_and_status_shows_it) {
                   fmt("--data f --primary %d --resp 0 --node-id 11 --region pune", port_of("p.err", "listen")));
   int follower = port_of("f.err", "resp");
   await_text("f.err", "(node 1)");
+  await_status(resp, "\"state\":\"streaming\""); /* the primary counts the follower only after it has welcomed it */
 
   write_text("index", index_text);
   ck_assert_int_eq(run("l", cli_load, fmt("%d index --mode sync~1~applied", resp)), EXIT_OK);
@@ -281,7 +293,7 @@ START_TEST(damage_is_named_with_who_could_repair_it_and_then_repaired) {
   pid_t p = start("p", run_primary, "--data p --listen 0 --resp 0 --segment-bytes 64KiB --mode sync");
   int listen = port_of("p.err", "listen"), resp = port_of("p.err", "resp");
   pid_t f = start("f", run_follower, fmt("--data f --primary %d --listen 0 --segment-bytes 64KiB", listen));
-  await_text("p.err", "has caught up");
+  await_status(resp, "\"takes_writes\":true");
   FILE *many = fopen("many.tsv", "w");
   for (int i = 1; i <= 1500; i++) fprintf(many, "k%d\t%d-%d-%d\n", i, i * 7919, i * 104729, i * 1299709);
   fclose(many);
@@ -319,15 +331,6 @@ START_TEST(damage_is_named_with_who_could_repair_it_and_then_repaired) {
 }
 END_TEST
 
-/* What `status --json` of the node at this port says, awaited. */
-static void await_status(int resp, const char *want) {
-  for (int i = 0; i < AWAIT_S * 20; i++) {
-    if (run("s", cli_status, fmt("%d --json", resp)) == EXIT_OK && strstr(slurp("s.out"), want)) return;
-    nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
-  }
-  ck_abort_msg("the node never said %s: %s%s", want, slurp("s.out"), slurp("s.err"));
-}
-
 static void succeeds(program main_fn, const char *line, const char *says) {
   ck_assert_msg(run("x", main_fn, line) == EXIT_OK, "%s: %s", line, slurp("x.err"));
   ck_assert_msg(strstr(slurp("x.out"), says) != NULL, "%s: %s", line, slurp("x.out"));
@@ -348,7 +351,7 @@ START_TEST(the_tool_hands_over_lets_follow_and_promotes) {
       "b", run_follower,
       fmt("--data b --primary 127.0.0.1:%d --listen 127.0.0.1:%d --peers 127.0.0.1:%d --resp 0", at_a, at_b, at_a));
   int rb = port_of("b.err", "resp");
-  await_text("a.err", "has caught up");
+  await_status(ra, "\"takes_writes\":true");
   write_text("index", index_text);
   ck_assert_int_eq(run("l", cli_load, fmt("%d index", ra)), EXIT_OK);
 
@@ -367,6 +370,7 @@ START_TEST(the_tool_hands_over_lets_follow_and_promotes) {
   await_status(ra, "\"primary\":\"\",\"primary_state\":\"disconnected\"");
   succeeds(cli_follow, fmt("%d 127.0.0.1:%d", ra, at_b), "OK");
   await_status(ra, "\"primary_state\":\"streaming\"");
+  AWAIT("the age of its data, which --max-lag needs", status_number(ra, "staleness_ms") >= 0);
 
   kill(b, SIGKILL);
   ck_assert_int_eq(finish(b), -SIGKILL);

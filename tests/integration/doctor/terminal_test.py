@@ -14,7 +14,7 @@ import termios
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import dabbawal, tool
-from processes import PATIENCE_S, await_
+from processes import PATIENCE_S, await_, eventually
 from scenes import play, pretender, says, with_status
 
 ENTER, LEAVE, HOME = "\033[?1049h\033[?25l", "\033[?25h\033[?1049l", "\033[H"
@@ -88,11 +88,11 @@ def top_follows_the_node_and_the_window(primary, follower):
         assert t.text().startswith(ENTER) and not termios.tcgetattr(t.slave)[3] & termios.ECHO
         t.shows(r"\nn2 +streaming")
 
-        def fits():
-            lines = OUR_CODES.sub("", t.text().split(HOME)[-2]).split("\r\n")
+        def fits(text):
+            lines = OUR_CODES.sub("", text.split(HOME)[-2]).split("\r\n")
             return len(lines) == 6 and max(map(len, lines)) == 40
         t.resize(6, 40)
-        await_("a smaller screen", fits)
+        eventually("a smaller screen", t.text, fits)
         t.resize(40, 100)
         follower.stop()
         t.shows("Node n2 is disconnected")
