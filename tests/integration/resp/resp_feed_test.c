@@ -67,6 +67,8 @@ START_TEST(test_a_read_waits_for_a_matching_commit) {
   MENTIONS(reader, "progress", "DW.FEED READ");
   ANSWERS(fd, OK, "SET a 3");
   MENTIONS(reader, "*1\r\n", "DW.FEED READ COUNT 1");
+  /* The feed itself also reports the skipped commit, if a second has passed since its last report. */
+  if (strstr(reply, "progress")) MENTIONS(reader, "*1\r\n", "DW.FEED READ COUNT 1");
   talk_send(reader, "HELLO 3\r\n");
   next_reply(reader);
   MENTIONS(reader, "\r\n$4\r\nkind\r\n$6\r\ncommit\r\n", "DW.FEED READ");

@@ -19,6 +19,11 @@ static struct resp_server *server[NODES];
 static char client_address[NODES][32], peers[256];
 static uint16_t port[NODES];
 
+static bool knows_primary(struct cluster_node *n, const dw_status *s, uint64_t unused) {
+  (void)n, (void)unused;
+  return s->primary_client[0];
+}
+
 static void setup(void) {
   int bound[NODES];
   cluster_init(&cluster);
@@ -43,6 +48,8 @@ static void setup(void) {
     ck_assert_uint_eq(resp_server_port(server[i]), port[i]);
   }
   await_streaming(&cluster.node[0], 2);
+  /* A node announces a switch only if it knew the old address. */
+  await_status(&cluster.node[2], "the primary's client address", knows_primary, 0);
 }
 
 static void stop(int i) {
@@ -106,13 +113,14 @@ static void promote(int i) {
 START_TEST(a_client_with_sentinel_support_follows_the_primary) {
   begin_script();
   expect("promote the second");
+  await_same(&cluster.node[0], &cluster.node[1]); /* one ack suffices for a write, and it may be the other's */
   promote(1);
   go_on(); /* it may still write at the first one, which is fenced by now, or hears of it */
   int rc = dw_follow(cluster.node[0].e, cluster.node[1].listen);
   ck_assert_msg(rc == DW_OK, "%s: %s", dw_rc_name(rc), dw_last_error());
   expect("the second dies");
   await_streaming(&cluster.node[1], 2);
-  await_same(&cluster.node[1], &cluster.node[2]); /* one ack suffices for a write, and it may be the other's */
+  await_same(&cluster.node[1], &cluster.node[2]);
   stop(1);
   promote(2);
   go_on();

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "engine/apply/apply_listeners.h"
 #include "engine/collections/stream.h"
 #include "tests/integration/resp/resp_users_fixture.h"
 #include "tests/support/await.h"
@@ -128,21 +129,33 @@ START_TEST(test_approximate_trimming_works_in_steps_and_stops_at_its_limit) {
 }
 END_TEST
 
+/* Leaves out the sweep, which may delete the old records of a trimmed stream at any time. */
+static void count_client_bytes(void *total, const struct applied_commit *applied) {
+  struct wal_ext ext;
+  for (size_t at = 0; commit_next_ext(&applied->commit, &at, &ext) == DW_OK;)
+    if (ext.type == EXT_SWEPT) return;
+  *(uint64_t *)total += applied->commit.body_bytes + applied->commit.ext_bytes;
+}
+
 /* Such a trim copies the kept records. One that removed each entry would log far more than this test allows. */
 START_TEST(test_trimming_most_of_a_stream_keeps_the_rest_and_its_groups) {
   static const char *const trims[] = {"MAXLEN 100", "MINID 7901", "MAXLEN 2"};
   static char before[sizeof reply];
   const unsigned kept = _i < 2 ? 100 : 2;
-  dw_status was, is;
+  uint64_t logged = 0;
+  struct apply_listener listener = {.applied = count_client_bytes, .arg = &logged};
   fill(8000);
   ANSWERS(fd, OK, "XGROUP CREATE s g 7997");
   ask(fd, "XREADGROUP GROUP g ann COUNT 2 STREAMS s >");
   ANSWERS(fd, ":1\r\n", "EXPIRE s 100000");
   snprintf(before, sizeof before, "%s", ask(fd, "XREVRANGE s + - COUNT %u", kept));
-  ck_assert_int_eq(dw_status_get(cluster.node[0].e, &was), DW_OK);
+  apply_listener_add(cluster.node[0].e, &listener);
+  apply_listeners_demand(cluster.node[0].e, 1);
   ck_assert_int_eq(strtol(ask(fd, "XTRIM s %s", trims[_i]) + 1, NULL, 10), 8000 - kept);
-  ck_assert_int_eq(dw_status_get(cluster.node[0].e, &is), DW_OK);
-  ck_assert_uint_lt(is.raw_bytes - was.raw_bytes, 20000);
+  apply_listeners_demand(cluster.node[0].e, -1);
+  apply_listener_remove(cluster.node[0].e, &listener);
+  ck_assert_uint_gt(logged, 0);
+  ck_assert_uint_lt(logged, 20000);
   ANSWERS(fd, before, "XREVRANGE s + -");
   ck_assert_int_eq(talk_int(fd, "XLEN s\r\n"), kept);
   ck_assert_uint_eq(stored_bytes(), (uint64_t)kept * ENTRY_BYTES);

@@ -77,6 +77,7 @@ try:
 except redis.sentinel.MasterNotFoundError:
     pass
 news.subscribe("+switch-master")
+assert news.get_message(timeout=60)["type"] == "subscribe"
 expect_primary(ports[0])
 expect_replicas(ports[1:])
 for _ in range(100):

@@ -31,7 +31,7 @@ def log_of(node):
 def anchored(node, witness, event, times=1):
     """Once its log has this event, and the witness the hash of its last line."""
     def there():
-        text = log_of(node).read_text()
+        text = attempt(log_of(node).read_text) or ""  # a background thread creates the file
         if text.lower().count(event) < times or not text.endswith("\n"):
             return False
         sha = json.loads(text.splitlines()[-1])["sha256"]

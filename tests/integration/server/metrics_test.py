@@ -228,7 +228,7 @@ def the_store_and_its_caches(node):
     unmerged = scrape(node)["store_unmerged_files"]
     node.stop()
     start(node)
-    assert scrape(node)["store_unmerged_files"] > unmerged
+    await_("another unmerged file", lambda: scrape(node)["store_unmerged_files"] > unmerged)
 
 
 def the_process_and_its_limits(node):
