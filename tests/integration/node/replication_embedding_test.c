@@ -31,15 +31,18 @@ static void teardown(void) {
 static uint64_t blocked_by(const char *thread, char name[64]) {
   char path[300], line[200];
   uint64_t blocked = 0;
+  unsigned threads = 0;
   snprintf(path, sizeof path, "/proc/self/task/%s/status", thread);
   FILE *status = fopen(path, "r");
   if (!status) return UINT64_MAX; /* it has ended */
   while (fgets(line, sizeof line, status)) {
     (void)sscanf(line, "Name: %63[^\n]", name);
+    (void)sscanf(line, "Threads: %u", &threads);
     (void)sscanf(line, "SigBlk: %" SCNx64, &blocked);
   }
   fclose(status);
-  return blocked;
+  /* If the thread has ended since fopen, the file is empty, or it shows no threads and an empty mask. */
+  return threads ? blocked : UINT64_MAX;
 }
 
 /* How many threads there are besides this one. */

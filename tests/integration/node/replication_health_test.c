@@ -31,12 +31,16 @@ static bool has_problems(struct cluster_node *n, const dw_status *s, uint64_t pr
   return dw_problems(n->e, NULL, 0) == problems;
 }
 
+static struct known_node known_node_at(struct cluster_node *n, uint64_t node_id) {
+  static struct known_nodes known;
+  engine_known_nodes(n->e, &known);
+  const struct known_node *k = known_nodes_find(&known, node_id);
+  return k ? *k : (struct known_node){0};
+}
+
 /* A follower notes now and then who else is there. */
 static void await_known_member(struct cluster_node *n, uint64_t node_id) {
-  static struct known_nodes known;
-  const struct known_node *k = NULL;
-  AWAIT("it knows the other one",
-        (engine_known_nodes(n->e, &known), k = known_nodes_find(&known, node_id)) && k->member);
+  AWAIT("it knows the other one", known_node_at(n, node_id).member);
 }
 
 static void expect_problem(struct cluster_node *n, uint32_t problem, const char *why) {
@@ -177,7 +181,9 @@ START_TEST(a_new_primary_expects_whoever_followed_the_old_one) {
   await_streaming(p, 3);
   node_put(p, "a", "1");
   await_same(p, f1);
+  await_same(p, f2); /* a node without data cannot vote */
   await_known_member(f1, 4);
+  AWAIT("the primary to be identified as a peer", known_node_at(f1, 1).peer);
   node_close(guest);
   node_close(p);
   ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.timeout_ms = 20000}), DW_OK);
@@ -231,6 +237,7 @@ START_TEST(nodes_come_and_go_in_the_order_of_the_manual_and_a_failover_stays_pos
   await_streaming(p, 3);
   await_failover(p, "ready");
   await_failover(fourth, "ready");
+  await_failover(f1, "ready"); /* it can name the fourth node only after that node has answered it */
   node_put(p, "a", "1");
   /* It is stopped, and stands in the lists: three promises are needed, two could be given. */
   node_close(fourth);

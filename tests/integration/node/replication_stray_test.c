@@ -163,6 +163,7 @@ START_TEST(a_node_that_lacks_what_it_had_promises_nothing_until_that_is_here_aga
   node_fill(p, 0, 10, 100);
   await_same(p, f1);
   node_close(f1);
+  await_streaming(p, 0); /* otherwise the next wait could see the old connection */
   ck_assert_int_eq(node_file_load(env_posix(), f1->dir, &node), DW_OK);
   node.lacks_lsn = 12;
   node.lacks_epoch = 1;

@@ -123,6 +123,7 @@ START_TEST(restarts_and_promotions_refuse_no_write_that_a_peer_can_confirm) {
   ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.handover = 1, .timeout_ms = 20000}), DW_OK);
   await_status(f1, "a follower", is_followed, 0);
   takes_writes(f1, "after a switchover");
+  await_streaming(f1, 2); /* the old primary must have changed its role before the next promotion needs it */
   await_same(f1, f2);
   node_close(f1);
   ck_assert_int_eq(dw_promote(f2->e, &(dw_promote_options){.timeout_ms = 20000}), DW_OK);
@@ -137,11 +138,13 @@ START_TEST(a_peer_that_is_made_anew_under_its_address_counts_and_the_old_one_doe
   await_streaming(p, 1);
   takes_writes(p, "a");
   node_close(f1);
-  node_wipe(f1); /* another incarnation */
+  await_streaming(p, 0); /* otherwise the next wait could see the old connection */
+  node_wipe(f1);         /* another incarnation */
   node_open(f1);
   await_streaming(p, 1);
   takes_writes(p, "b");
   node_close(f1);
+  await_streaming(p, 0);
   node_wipe(f1);
   f1->opt.node_id = 12; /* and another id */
   node_open(f1);
