@@ -143,7 +143,8 @@ def plain_and_tls_do_not_mix(p, node):
     for name, port in ("RESP", "resp"), ("HTTP", "http"):
         says(run(TOOL, "status", getattr(node, port)), "this port wants TLS", "--tls-ca", "exit 1")
         says(run(TOOL, "status", getattr(plain, port), "--tls-ca", "certs/ca.crt"), "does not use TLS", "exit 1")
-        says("".join(line for line in plain.log().splitlines() if f" {name}: " in line), "TLS is not enabled on this port")
+        await_(f"{name} to say why", lambda: any(f" {name}: " in line and "TLS is not enabled on this port" in line  # noqa: B023
+                                                 for line in plain.log().splitlines()))
     node.await_log("sent unencrypted data to a port that requires TLS")
 
 

@@ -46,6 +46,9 @@ def promote_db2(site):
 
 def one_machine(site, page):
     site.do("unset DABBAWAL_TLS_DIR")
+    page.run("Run a test cluster on one machine")
+    for port in 6401, 6402:  # a follower is shown as streaming before it has any data, and it cannot vote without data
+        site.do(f"redis-cli -p {port} GET paid\n#> 100")
     page.run_rest()
     site.do(". ./shop.env")
 
@@ -69,7 +72,9 @@ def settings(site, page):
 
 
 def switch_over(site, page):
-    page.run("Switch over to another primary")
+    # db2 shows db1 as streaming before db1 has read the address that its error reply names.
+    has_heard = "dabbawal status db1:6400 --json | jq -r .primary_client\n#> db2:6400\n"
+    page.run("Switch over to another primary", {"cli db1 SET": f"{has_heard}cli db1 SET"})
     site.do("ssh db3 systemctl restart dabbawal@shop")  # its file names db1
     site.await_followers("db2", 2)
     site.do("ssh db3 systemctl stop dabbawal@shop")  # it remembers db2, which by its next start only passes the log on
@@ -189,6 +194,18 @@ def members(site, page):
         membership = site.status("db1")["membership"]
         return not membership["pending"] and next(m["incarnation"] for m in membership["members"] if m["node_id"] == "3")
 
+    def lose_followers_with_no_write_in_doubt():
+        """db1 confirms each membership change and stores audit checkpoints. Such a write would hold up the first forced removal."""
+        def is_alone_and_idle():
+            status = site.status("db1")
+            return status["commit_lsn"] == status["written_lsn"] and all(f["state"] == "disconnected" for f in status["followers"])
+
+        for host in "db2", "db3":
+            site.signal(host, signal.SIGKILL)
+        site.do("dabbawal config db1:6400 mode=async")
+        await_("db1 to be alone, with all writes committed", is_alone_and_idle)
+        site.do("dabbawal config db1:6400 --reset mode")
+
     page.run("List the members")
     page.run("Add a node")
     page.run("Add a node")
@@ -207,8 +224,7 @@ def members(site, page):
     site.await_followers("db1", 2)
     page.run("Change acks")
     site.do("dabbawal cluster set db1:6400 acks=1")
-    for host in "db2", "db3":
-        site.signal(host, signal.SIGKILL)
+    lose_followers_with_no_write_in_doubt()
     page.run("Force a change")
     site.do(f"ssh db3 sed -i s/7401/7400/ {CONF}")
     for host in "db2", "db3":

@@ -66,6 +66,12 @@ class Cluster(Sites):
             self.move_etcd_leader(site)
         super().lose(site, silent=REAL)
 
+    def await_followers(self, count):
+        """A node streams before it opens its client port, which the guide's commands need."""
+        for node in self.nodes:
+            node.await_ready()
+        return super().await_followers(count)
+
     def await_primary_in(self, site):
         return await_(f"a primary in {site}", lambda: next((n for n in self.nodes if n.site == site and n.is_primary()), None))
 

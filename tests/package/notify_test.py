@@ -165,6 +165,7 @@ def a_disk_that_hangs_is_no_deadlock(processes):
     primary = Service(processes, "slow", "--mode", "sync", "--ack-timeout", "1h", "--peer-timeout", "1h").run("WATCHDOG_USEC=200000")
     primary.says("^READY=1")
     follower = Service(processes, "slow-follower", "--primary", primary.listen, "--peer-timeout", "1h").run("WATCHDOG_USEC=200000")
+    follower.says("^READY=1")  # it streams before it opens its client ports, and feeds the watchdog only afterwards
     primary.says("with 1 follower")
     for node in follower, primary:
         node.hold("disk")
