@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "dabbawal_feed.h"
 #include "engine/encryption/encryption.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -87,6 +88,7 @@ static uint64_t master_id(dw_engine *of) {
 
 START_TEST(a_running_cluster_is_encrypted_from_the_moment_it_is_enabled) {
   must(open_with(NULL));
+  must(dw_consumer_create(e, NULL, "reader", NULL)); /* otherwise a background job removes the plain log */
   put("before", "plain-marker");
   ck_assert_int_eq(dw_keys_change(e, DW_KEYS_ENABLE), DW_BAD_KEY);
   close_primary();

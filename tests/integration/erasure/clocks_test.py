@@ -71,7 +71,7 @@ def restore_old_timeline(old, new, ahead):
     old.restart().set("customer", SECRET)
     old.stop()
     promote(new)
-    erase(new, "--prefix", "customer")  # it is in doubt if this node has followed the old one long enough to remember it
+    erase(new, "--prefix", "customer")  # it is in doubt, because the old primary is missing
     old.start().set("customer:new", "newer")  # before the archive has the erasure, which a start would apply
     dabbawal("backup", url, "--from", new.resp)
     lsn, epoch = archive_a_write(old), old.status()["epoch"]
@@ -159,7 +159,7 @@ def a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way(a, b, c)
     c.set("customer:older", SECRET)
     pass_tolerance()
     erase(a, "--prefix", "customer:")
-    pass_tolerance()
+    clock.skip(3)  # `c` knows the time of `a` with a delay, and counts it on with its monotonic clock
     c.redis.mset({"customer:again": "newer", "customer:new": "newer"})
     for node, source in ((b, c), (c, b)):
         dabbawal("link", "resume", node.resp, source.name)

@@ -83,6 +83,7 @@ def check_that_only_the_erasure_fails(mode, n1, n2, n3, hung):
     start_cluster((n1, n2, n3), "--mode", mode)
     n1.await_followers(2, counting=False)
     erase(n1, "enables the feature")
+    await_complete(n1)  # its purge would remove the next write from the log
     n1.set("key", 1)
     for node in hung:
         node.freeze()

@@ -119,7 +119,8 @@ def linked_clusters_agree_on_the_writes_during_an_erasure(east, west):
         erase_under_load(east, f"card:{i}:", m)
     east.set("last", 1)
     await_("the link", lambda: west.redis.exists("last"))
-    await_complete(west, 8)
+    for node in (east, west):  # a cluster does not wait for one that has not pulled from it yet
+        await_complete(node, 8)
     kept = {key.decode() for key in east.redis.keys("card:*")}
     assert kept == {key.decode() for key in west.redis.keys("card:*")}
     left = set().union(*m.find(east.dir).values()) - kept

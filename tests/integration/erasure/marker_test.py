@@ -53,7 +53,7 @@ class Story:
         dabbawal("promote", primary.resp, "--force", "--timeout", "30s")
         old.start("--node-id", 1, "--primary", primary.listen, "--auto-rejoin", *flags)
         primary.await_followers(1, counting=False)
-        assert old.status()["bootstraps"] == 1
+        assert old.await_status("the bootstrap", lambda status: status["bootstraps"])["bootstraps"] == 1
 
     def write_local(self):
         r, m, key = self.primary.redis, self.m, self.key
