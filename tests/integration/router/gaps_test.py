@@ -15,7 +15,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Node, Router, kill_and_promote, peers, tool
 from processes import PATIENCE_S, await_
-from routed import Raw, Relay, new_cluster, promote_by_force, switch_over
+from routed import Raw, Relay, await_applied, new_cluster, promote_by_force, switch_over
 from scenes import PASSWORD, add_user, has_lua, play
 
 EVENTS, SETS = "--notify-keyspace-events=E$", "__keyevent@0__:set"
@@ -353,6 +353,7 @@ def trimmed_standby_events_close_their_subscriber(processes):
     subscriber = subscribe(router, SETS)
     mute(relay, subscriber)
     nodes[0].pipeline(*(("SET", f"{i:01000}", 1) for i in range(600)))
+    await_applied(*nodes)  # a node does not trim the events of commits that it applies as the primary
     kill_and_promote(*nodes)
     expect_closed(router, subscriber)
 

@@ -188,6 +188,7 @@ def waiting_goes_on_at_a_new_primary(processes):
     writer.send("WAIT 2 0").expect(":2")
 
     # The next primary lacks this write, and WAIT must not confirm it.
+    new.await_probe()  # without followers, the probe would hold up the async write
     for node in (old, third):
         node.stop()
     writer.send("DW.MODE ASYNC", "SET lost 1").expect("+OK", "+OK")

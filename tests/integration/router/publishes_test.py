@@ -8,7 +8,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, Router, attempt, kill_and_promote, peers, tool
 from processes import await_
-from routed import Raw, Relay, new_cluster
+from routed import Raw, Relay, await_applied, new_cluster
 from scenes import PASSWORD, add_user, play
 
 
@@ -84,6 +84,7 @@ def a_new_primary_sends_the_missing_events(processes):
     latecomer.call("SUBSCRIBE", "__keyevent@0__:set")
     writer.call("MSET", "b", 1, "c", 1)
     expect_messages(latecomer, *"bc")
+    await_applied(*nodes)  # otherwise the new primary could answer the PING before it has the events
     kill_and_promote(*nodes)
     expect_messages(subscriber, *"bbcc", "mute")
     writer.call("SET", "d", 1)

@@ -82,6 +82,13 @@ def new_cluster(processes, count, *flags, regions=None, name="n"):
     return nodes
 
 
+def await_applied(primary, *followers):
+    """A follower learns of a commit later than the client does, and applies it only then."""
+    lsn = primary.status()["commit_lsn"]
+    for follower in followers:
+        follower.await_lsn("applied_lsn", lsn)
+
+
 def switch_over(old, new, *flags):
     dabbawal("switchover", old.address, new.address, *patiently(new), *flags)
 

@@ -11,7 +11,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Node, Router, attempt, dabbawal, kill_and_promote, run, tls_context
 from processes import HOST, await_
-from routed import Raw, make_lag, new_cluster, switch_over
+from routed import Raw, await_applied, make_lag, new_cluster, switch_over
 from scenes import PASSWORD, SOURCE, add_user, lock, play
 
 
@@ -40,6 +40,7 @@ def commands_and_sessions(processes):
     c.send("WATCH m").expect("+OK")
     writer.incr("m")
     c.send("MULTI", "INCR m", "EXEC").expect("+OK", "+QUEUED", "_")
+    await_applied(*nodes)  # the weak levels may read from a follower that lags
     for level in ("EVENTUAL", "BOUNDED 5000", "SESSION 1 WAIT 5", "STRONG", "SETTLED", "DEFAULT"):
         c.send(f"DW.READ {level}", "GET k").expect("+OK", "$3", "199")
     c.send("DW.READ SOON", "RESET", "GET none", "", "QUIT").expect("-ERR usage", "+RESET", "$-1", "+OK").expect_end()
@@ -482,8 +483,14 @@ def logins_and_tls(processes):
     node.start("--tls-dir=certs/node-n0")
     late.expect(*(f":{i}\r" for i in range(1, 29))).send("GET app:db").expect("$1", "3")
     late.send(*["INCR app:n"] * 100, "PING").skip_to("-OVERLOADED").skip_to("+PONG")
+    # If the node refuses the login of an idle link, the client gets no reply. So the read waits before the router logs in again.
+    blocked.send("PING").skip_to("+PONG")
     assert node.ask("ACL", "SETUSER", "app", "off") == "OK"
-    blocked.send("GET app:k").skip_to("-WRONGPASS").expect_end()
+    node.kill()
+    await_("the router to miss the primary", lambda: not router.ok("/readyz"))
+    blocked.send("GET app:k")
+    node.start()
+    blocked.expect("-WRONGPASS").expect_end()
     assert node.ask("ACL", "SETUSER", "app", "on") == "OK"
 
     secure = Router(processes, node)
