@@ -140,7 +140,7 @@ def write_on_both_sides(mumbai, singapore):
 
 def merge(mumbai, chennai, singapore, sold):
     step("4. The network returns, and the clusters merge")
-    await_equal(mumbai, chennai, singapore)
+    await_equal(mumbai, singapore, chennai)  # in this order, because mumbai and chennai are also equal before the merge
     expected = {"GET visits:home": "123", "SMEMBERS cart:asha": ["lassi", "rice"], "HMGET profile:asha city phone": ["Pune", "555-0100"],
                 "GET stock:tea": str(STOCK - sold), "GET balance:asha": "300", "GET offer:today": "durian"}
     for line, wanted in expected.items():

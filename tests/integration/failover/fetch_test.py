@@ -73,7 +73,7 @@ def a_failover_gets_a_checkpoint_from_a_node_without_a_coordinator(n1, n2, n3):
     n1.kill()
     n2.start()
     check_takeover(n2, n3, values)
-    says(n2.log(), "installed the checkpoint")
+    n2.await_log("installed the checkpoint")
 
 
 def miss_a_membership_change(n1, n2, n3):

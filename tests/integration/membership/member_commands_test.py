@@ -189,6 +189,7 @@ def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
 def a_forced_change_says_what_it_still_waits_for(n1, n2, n3):
     start_sync((n1, n2, n3))
     dabbawal("cluster", "set", n1.resp, "acks=1")
+    n1.set("a", 1)  # it commits after the record that confirms the change, which leave_in_doubt would take for its write
     n2.freeze()
     n3.freeze()
     leave_in_doubt(n1)
@@ -227,7 +228,7 @@ def only_a_brief_refusal_is_retried(node):
 def remove_the_primary(n1, n2, n3):
     """The voter with the highest priority takes over, and the old primary learns that it was removed."""
     dabbawal("member", "set", n2.resp, "n3", "priority=200")
-    n1.set("a", 1)
+    n3.await_lsn("durable_lsn", n1.set("a", 1))  # a promotion fails if a membership record arrives during it
     says(dabbawal("member", "remove", n2.resp, "n1"), "switching over to n3", "OK version=")
     assert states(n3) == {"n2": "voter", "n3": "voter"} and n3.redis.get("a") == b"1"
     n3.set("b", 1)

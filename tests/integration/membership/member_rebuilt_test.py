@@ -19,10 +19,12 @@ def a_follower_forgets_its_earlier_incarnation(n1, n2, n3):
     n2.await_status("the list of members", lambda status: len(status["members"]) == 3)
     n2.stop()  # so that it cannot learn the new incarnation
     shutil.rmtree(n3.kill().dir)
+    n1.await_followers(0)
     n3.start()
     n1.await_status("n3 to count again", lambda status: any(
         f["name"] == "n3" and f["state"] == "streaming" and f["counts"] for f in status["followers"]))
     n3.stop()
+    n1.await_followers(0)
     n2.start()
     n1.await_followers(1)
     dabbawal("member", "remove", n1.resp, n3.peer)

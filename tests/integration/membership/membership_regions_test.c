@@ -52,6 +52,8 @@ START_TEST(no_sync_write_undercuts_the_setting) {
   ck_assert_uint_lt(status(n1)->commit_lsn, lsn);
   set_link(n3, PROXY_CUT);
   AWAIT("the loss of the region", regions(n1).blocked);
+  /* The commit gate learns of the loss after the report of the regions, but before the list of followers. */
+  AWAIT("the disconnection", node_as_follower(n1, n3, &f) && f.state == DW_PEER_DISCONNECTED);
   FAILS(put(n1, &options[_i], "refused"), DW_NOT_ENOUGH_FOLLOWERS, "ack-regions");
   FAILS(dw_cluster_set(n1->e, "ack-regions", "0", &patient), DW_NOT_ENOUGH_FOLLOWERS, "2 regions");
 }
