@@ -32,6 +32,14 @@ def await_stop(node, name, reason):
     eventually(f"the link {name} to stop", lambda: links(node)[name], lambda link: link["state"] == "stopped" and reason in link["error"])
 
 
+def await_disconnected(gone, *pullers):
+    """A link shows `streaming` until it notices that its source is gone, and `link replace` refuses to run until then."""
+    def states():
+        return {link["state"] for node in pullers for link in links(node).values() if gone.address in link["remotes"]}
+
+    eventually(f"the links from {gone.name} to disconnect", states, lambda found: found == {"connecting"})
+
+
 def set_up(*nodes, rules=RULES):
     start_named(*nodes)
     for node in nodes:

@@ -9,7 +9,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 import clock
 from disks import can_mount, fill, small_disk, use_own_mounts
-from linked import await_recovery, back_up, findings, links, sweep
+from linked import await_disconnected, await_recovery, back_up, findings, links, sweep
 from markers import deliver, in_contact, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
@@ -52,6 +52,7 @@ def a_restored_home_waits_until_it_has_caught_up_or_forgotten(a, b):
     assert a.call("DECR", "balance") == 99 and b.call("GET", "order") == "kept"
     b.stop()
     restore().call("DW.MERGE", "FORGET", "n2", "FORCE")
+    await_recovery(a)  # it also lists its pullers in the background
     assert a.call("DECR", "balance") == 499
 
 
@@ -149,8 +150,8 @@ def a_transaction_gathers_the_stock_for_all_of_its_steps(a, b):
 
 def new_stock_stays_out_of_a_region_that_is_down(a, b, c):
     link(b, a, c)
-    c.stop()
-    deliver(b, a)
+    await_disconnected(c.stop(), b)
+    deliver(b, a.restart())  # a new connection brings the last progress of c, which would later look like a contact
     a.restart().call("INCRBY", "stock", 90)
     await_("the refill", lambda: shares(a)["n2"])
     assert shares(a) == {"n1": 60, "n2": 30, "n3": 0}

@@ -466,6 +466,7 @@ def a_home_with_an_open_reservation_does_not_move(a, b):
     assert a.redis.get("balance") == b"100"
 
 
+@clock.controlled()
 def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     a.start(*FAST)
     peers = ("--mode", "sync", "--peers", f"{b1.peer},{b2.peer}")
@@ -475,9 +476,13 @@ def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     await_("the policy is accepted", lambda: accepted(b1, "DW.POLICY", "SET", "PREFIX", "", "mode=async"))
     b1.redis.execute_command("DW.POLICY", "SET", "PREFIX", "pay:", "mode=sync")
     link(b1, "a", [a])
-    a.redis.set("first", 1)
-    await_value(b2, "first", b"1")
-    b2.kill()
+    await_state(b1, "a", "streaming")
+    # The link stores its progress 100 ms after a change, with a sync write. Without its acknowledgement, that holds up all later ones.
+    with clock.slowed(100):
+        a.redis.set("first", 1)
+        await_value(b2, "first", b"1")
+        b2.kill()
+        b1.await_followers(0)
     a.redis.set("view", 1)
     await_value(b1, "view", b"1")
     a.redis.set("pay:1", 1)

@@ -5,7 +5,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import await_recovery, await_replies, await_stop, back_up, deliver, link, link_both_ways, merge_status, pull, set_up
+from linked import await_disconnected, await_recovery, await_replies, await_stop, back_up, deliver, link, link_both_ways, merge_status, pull, set_up
 from nodes import dabbawal
 from old_release import build_release
 from processes import Processes, await_
@@ -81,7 +81,8 @@ def a_region_is_replaced_beside_one_with_an_older_release(a, b, c, rebuilt):
     link_both_ways(b, c)
     a.set("own", 500)
     await_replies([c], ["GET own"], ["500"])
-    replace = "link", "replace", rebuilt.start().resp, a.kill().name, b.resp
+    await_disconnected(a.kill(), b)
+    replace = "link", "replace", rebuilt.start().resp, a.name, b.resp
     says(dabbawal(*replace, c.resp, code=1), "older release", "leave it out")
     dabbawal(*replace)
     assert rebuilt.call("DECRBY", "own", 100) == 400

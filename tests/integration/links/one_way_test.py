@@ -94,6 +94,7 @@ def the_operator_can_give_up_the_lost_writes_of_one_recovery(a, b):
     b.stop()
     assert_waits(back_up(a)(), "n2")
     dabbawal("merge", "forget", a.resp, "n2", "--force")
+    await_recovery(a)  # it also lists its pullers in the background
     assert a.call("DECR", "balance") == 497
 
 

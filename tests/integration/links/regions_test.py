@@ -13,6 +13,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 import clock
+from linked import await_disconnected
 from markers import in_contact
 from nodes import dabbawal, run, tls_context
 from processes import HOST, PATIENCE_S, await_
@@ -82,6 +83,7 @@ def the_runbook_works(mumbai, chennai, delhi, rebuilt):
     move_home(mumbai, chennai, "chennai")
     dabbawal("link", "remove", mumbai.resp, "chennai")
     dabbawal("link", "add", mumbai.resp, "orders", chennai.resp, "--prefix", "shop:", "--priority", "high", "--rate", "5MiB")
+    mumbai.await_status("the link to know its remote", lambda status: status["multi_primary"]["links"][0]["remote_cluster"] == "chennai")
     says(link("join", delhi, "delhi", mumbai, chennai, "--dry-run"), 'delhi: would set the rule for "shop:stock" to bounded')
     assert not rules(delhi) and not links(delhi)
     follow("Join a region", MUMBAI=mumbai, CHENNAI=chennai, DELHI=delhi)
@@ -92,7 +94,7 @@ def the_runbook_works(mumbai, chennai, delhi, rebuilt):
     assert chennai.call("DECRBY", "shop:balance", 100) == 400
     await_("the payment", lambda: mumbai.call("GET", "shop:balance") == "400")
     before = links(mumbai)
-    chennai.kill()
+    await_disconnected(chennai.kill(), mumbai, delhi)
     follow("Replace a lost region", MUMBAI=mumbai, DELHI=delhi, NEW_CHENNAI=rebuilt)
     assert links(mumbai) == {**before, "orders": {**before["orders"], "remotes": rebuilt.address}}
     assert rebuilt.call("DECRBY", "shop:balance", 100) == 300 and rebuilt.call("GET", "shop:stock") == "90"
@@ -224,7 +226,7 @@ def clusters_with_their_own_users_and_certificates(mumbai, delhi, rebuilt):
     assert delhi.call("GET", "shop:tea") == "hot"
     dabbawal("merge", "set", mumbai.dir, "shop:balance", "home:delhi", "--also", new)
 
-    delhi.kill()
+    await_disconnected(delhi.kill(), mumbai)
     new = secure(rebuilt, "mumbai")
     says(link("replace", new, "delhi", old, *login, "--timeout", "0s", code=1), "all changes were made")
     says(rebuilt.ask("SET", "shop:balance", 1), "CONFLICT")
@@ -260,8 +262,8 @@ def two_regions_are_lost_at_once(mumbai, chennai, delhi, new_mumbai, new_chennai
     start_shop(mumbai, chennai, delhi, new_mumbai, new_chennai)
     link("join", delhi, "delhi", mumbai, chennai)
     assert delhi.call("MGET", "shop:stock", "shop:balance") == ["90", "500"]
-    mumbai.kill()
-    chennai.kill()
+    for lost in mumbai, chennai:
+        await_disconnected(lost.kill(), delhi)
     says(link("replace", new_mumbai, "mumbai", delhi, "--prefix", "shop:", "--timeout", "0s", code=1), "all changes were made")
     # The first replacement may hear of the old incarnation just before it hears that it is accepted. It is refused until then.
     says(await_("the first replacement to be accepted", replace_chennai), "ready for clients")
@@ -289,6 +291,7 @@ def a_hub_is_replaced_while_a_region_with_other_keys_is_down(hub, east, west, re
     await_("the name", lambda: listed("merge", "status", east.resp)["unrelated_clusters"] == "west")
     for node in hub, west:
         node.kill()
+    await_disconnected(hub, east)
     refused("the cluster west may have shared other keys with hub", "replace", rebuilt, "hub", east)
 
     set_up_west_keys(rebuilt)
@@ -305,7 +308,7 @@ def a_listed_cluster_that_shared_nothing_with_the_lost_one_stays_as_it_is(hub, e
     dabbawal("merge", "name", hub.resp, "hub")
     link("join", west, "west", hub, "--prefix", "west:")
     link("join", east, "east", hub, "--prefix", "east:")
-    east.kill()
+    await_disconnected(east.kill(), hub)
     before = links(west)
     says(link("replace", rebuilt, "east", hub, west), "west: has no link from east", "ready for clients")
     assert links(west) == before and list(links(rebuilt)) == ["hub"]

@@ -7,7 +7,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from linked import await_recovery, await_replies, await_support, back_up, deliver, exchange, findings, link, merge_status, set_up
+from linked import await_disconnected, await_recovery, await_replies, await_support, back_up, deliver, exchange, findings, link, merge_status, set_up
 from nodes import Router, dabbawal, start_cluster
 from processes import await_, eventually
 from retried import PENDING, UNKNOWN, kill_followers, lose_a_write, once, own_token, settled, start_pair
@@ -82,6 +82,7 @@ def no_failover_can_lose_the_end_of_a_reservation_of_stock(a, follower, b):
     for key in ("count:stock", "count"):
         reserve(a, follower, key, 30000)
     follower.kill()
+    a.await_followers(0)  # or it logs the refund of stock, which then holds up the other one
     clock.skip(30)
     await_("the other refund", lambda: a.call("GET", "count") == "100")
     for command in ("DW.CONFIRM", "DW.CANCEL"):
@@ -159,7 +160,7 @@ def a_copy_does_not_repeat_a_write_that_its_original_made_later(a, b, copy):
     retry = "DW.ONCE", own_token(), "DECRBY", "count", 30
     assert a.call(*retry) == 70
     deliver(a, b)
-    a.kill()
+    await_disconnected(a.kill(), b)
     dabbawal("link", "replace", copy.resp, a.name, b.resp)
     says(settled(copy, *retry), UNKNOWN)
     await_("a new token to work", lambda: once(copy, own_token(), "INCR", "count") == 71)

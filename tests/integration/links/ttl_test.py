@@ -7,7 +7,7 @@ import sys
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import apart, await_replies, conflicts, exchange, link, link_both_ways, set_up
+from linked import apart, await_disconnected, await_replies, conflicts, exchange, link, link_both_ways, set_up
 from markers import deliver, pull
 from nodes import dabbawal, faked_clock
 from processes import await_
@@ -271,7 +271,7 @@ def a_frozen_clock_gives_no_linked_key_a_ttl(a, b, restored):
     link(a, b)
     a.call("SET", "old", 1, "EX", 1800)
     dabbawal("backup", url := f"file://{a.processes.dir}/archive", "--from", a.resp)
-    a.kill()
+    await_disconnected(a.kill(), b)
     dabbawal("restore", url, restored.dir)
     restored.start().pipeline("SET plain 1", "HSET cart tea 1")
     for command in ("SET session 1 EX 60", "EXPIRE plain 60", "EXPIRE cart 60"):

@@ -60,7 +60,9 @@ def plain_diverged_writes_are_found(n1, n2):
     n1.stop()
     n2.start("--node-id", 2, "--primary", *free_ports(1), *key)  # nothing listens there
     dabbawal("promote", n2.resp, "--force", "--timeout", "30s")
-    n1.start("--node-id", 1, "--primary", n2.listen, "--auto-rejoin", *key).await_lsn("applied_lsn", n2.set("b", 1))
+    n1.start("--node-id", 1, "--primary", n2.listen, "--auto-rejoin", *key)
+    n2.set("b", 1)
+    await_("the rejoin", lambda: n1.ask("GET", "b") == "1")  # its lost write may have the same LSN
     assert sorted(node["encryption"]["plain_diverged_files"] for node in report(n1, n2)["nodes"]) == [0, 1]
 
 
