@@ -36,6 +36,14 @@ void members_setup(struct node *n) {
   n->members_changed = true;
 }
 
+void members_note_told(struct node *n) {
+  const struct msg_members *told = &n->members.told;
+  for (const struct msg_member *m = told->member; m < told->member + told->count; m++) {
+    engine_known_member(n->e, m->node_id, m->listen);
+    if (m->formats.reads) formats_heard(n, m->node_id, &m->formats);
+  }
+}
+
 void members_heard(struct node *n, const struct msg_members *m, uint64_t epoch, const char *upstream) {
   const struct msg_member *before = members_primary(&n->members.told), *primary = members_primary(m);
   const bool new_primary = primary && (!before || before->node_id != primary->node_id);
@@ -44,8 +52,7 @@ void members_heard(struct node *n, const struct msg_members *m, uint64_t epoch, 
   if (new_primary)
     engine_log(n->e, DW_LOG_INFO, "the primary is %s (node %llu)",
                members_label(&n->members.told, primary->node_id).text, (unsigned long long)primary->node_id);
-  for (uint32_t i = 0; i < m->count; i++) /* of whom this node has met; others are noted soon (report.c) */
-    if (m->member[i].formats.reads) formats_heard(n, m->member[i].node_id, &m->member[i].formats);
+  members_note_told(n);
   for (const struct msg_member *one = n->members.told.member; one < n->members.told.member + m->count; one++)
     known_roster_set(n->e, one->node_id, one->listen, false);
   n->told_epoch = epoch;

@@ -486,6 +486,9 @@ void fence_heard(struct node *, uint64_t epoch, uint64_t node_id);
 
 /* members.c: loop thread, but for members_status */
 void members_setup(struct node *);
+/* Records the members that the upstream node has listed, and the formats that they read. After a promotion, this node
+ * expects them as followers. */
+void members_note_told(struct node *);
 void members_heard(struct node *, const struct msg_members *, uint64_t epoch, const char *upstream); /* epoch: of its log */
 void members_careful(struct node *, struct node_settings *); /* ours, and those that peers had: what a promotion counts with */
 void members_pump(struct node *, bool tick);                              /* renews the list and tells it, if it has changed */

@@ -74,12 +74,6 @@ static bool reported(const struct node_report *r, uint64_t node_id) {
   return false;
 }
 
-/* With what the primary says that it reads: whoever is promoted does not start from nothing. */
-static void note_member(struct node *n, const struct msg_member *m) {
-  engine_known_member(n->e, m->node_id, m->listen);
-  if (m->formats.reads) formats_heard(n, m->node_id, &m->formats);
-}
-
 /* Whoever is connected is known to be there, for when it is not any more; likewise whoever follows the same primary. */
 void report_note_followers(struct node *n) {
   n->note_ns = node_now(n) + NOTE_NS;
@@ -89,10 +83,8 @@ void report_note_followers(struct node *n) {
     engine_known_follower(n->e, q->node_id, &q->incarnation, q->address);
     engine_known_applied(n->e, q->node_id, q->applied);
   }
-  const struct msg_members *told = &n->members.told;
   const dw_peer_state state = n->report.primary_state; /* this thread alone writes it */
-  const bool heard = n->role == DW_FOLLOWER && (state == DW_PEER_STREAMING || state == DW_PEER_CATCHING_UP);
-  for (uint32_t i = 0; heard && i < told->count; i++) note_member(n, &told->member[i]);
+  if (n->role == DW_FOLLOWER && (state == DW_PEER_STREAMING || state == DW_PEER_CATCHING_UP)) members_note_told(n);
 }
 
 static bool would_count(const struct node *n, const struct known_node *k) {

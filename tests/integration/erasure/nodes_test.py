@@ -38,6 +38,18 @@ def start_erasure(node):
     eventually("the erasure", lambda: tool("erase", node.resp, "key"), lambda _: len(erasures(node)) > count)
 
 
+def an_erasure_is_in_doubt_without_a_follower_that_the_new_primary_has_just_heard_of(old, new, other):
+    old.start("--node-id", 1, "--mode", "async")
+    join(other, 3, old)
+    new.start("--node-id", 2, "--primary", old.listen, "--mode", "async").await_lsn("applied_lsn", old.set("key", 2))
+    new.await_status("the list of members", lambda status: len(status["members"]) == 3)
+    old.kill()
+    other.kill()
+    dabbawal("promote", new.resp, "--force", "--timeout", "30s")
+    reply = eventually("the erasure", lambda: new.ask("DW.ERASE", "KEY", "key"), lambda _: erasures(new))
+    says(reply, "INDOUBT", " id=")
+
+
 def a_former_primary_is_awaited_after_a_restart_and_named_once_forgotten(old, new):
     old.start("--node-id", 1)
     join(new, 2, old)
@@ -207,5 +219,5 @@ def a_peer_that_was_rebuilt_empty_can_be_forgotten_on_all_nodes(n1, n2, n3):
 play(a_peer_that_was_rebuilt_empty_can_be_forgotten_on_all_nodes, a_diverged_file_that_cannot_be_rewritten_is_awaited,
      a_former_primary_is_awaited_after_a_restart_and_named_once_forgotten, a_new_primary_waits_for_a_node_that_it_has_never_met,
      a_node_that_only_a_relay_knew_is_named, a_delayed_follower_is_awaited_and_reads_past_the_roster,
-     a_removed_member_is_named, a_node_that_has_left_the_peers_is_awaited,
+     an_erasure_is_in_doubt_without_a_follower_that_the_new_primary_has_just_heard_of, a_removed_member_is_named, a_node_that_has_left_the_peers_is_awaited,
      nodes_that_left_before_the_first_erasure_outlast_all_that_knew_them, the_membership_record_names_a_removed_node_that_no_roster_has)
