@@ -386,10 +386,17 @@ class Node(RespServer):
         A follower hears of its primary a moment later, and a command that is sent to it needs that."""
         status = self.await_status(f"{count} followers", lambda status: count == sum(
             f["state"] == "streaming" and (not counting or f["counts"]) for f in status["followers"]))
-        streaming = {f["address"] for f in status["followers"] if f["state"] == "streaming"}
-        for node in self.processes.nodes if status["role"] == "primary" and not self.programs else ():
+        if status["role"] != "primary" or self.programs:
+            return
+        streaming = {f["listen_address"] for f in status["followers"] if f["state"] == "streaming"}
+        for node in self.processes.nodes:
             if node.peer in streaming and node.is_running() and not node.is_frozen() and not node.programs:
-                node.await_status("the primary's address", lambda status: status["primary_client"])
+                await_(f"{node.name} to know its primary", node.knows_primary)
+
+    def knows_primary(self):
+        """Also true if the node cannot be asked, for example because it has no port for clients."""
+        status = attempt(self.status)
+        return not status or status["primary_client"]
 
     def await_probe(self):
         """A new primary logs a probe write once its followers have caught up. Returns its LSN, or None without a failover."""
