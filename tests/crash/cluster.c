@@ -132,7 +132,16 @@ unsigned long cluster_bootstraps(struct crash_cluster *c, unsigned set) {
 struct log_look {
   struct model *model;
   size_t (*logged)[UNITS];
+  const char *data;
+  struct key_ring *keys;
 };
+
+/* A running follower may receive a new key during the look. It saves the key before it logs a block that needs it. */
+static void load_key_of(struct log_look *look, const struct wal_block *b) {
+  if (!(b->h.flags & BLOCK_SEALED) || key_ring_check(look->keys, b->h.key_id) == DW_OK) return;
+  key_ring_close(look->keys);
+  ck_assert_int_eq(key_ring_open(env_posix(), look->data, false, test_key_source(), &look->keys), DW_OK);
+}
 
 static int note_block(void *arg, const char *path, uint64_t off, const struct wal_block *b) {
   struct log_look *look = arg;
@@ -141,6 +150,7 @@ static int note_block(void *arg, const char *path, uint64_t off, const struct wa
   size_t n, at = 0;
   struct wal_commit commit;
   (void)path, (void)off;
+  load_key_of(look, b);
   ck_assert_int_eq(wal_block_raw(b, &scratch, &raw, &n), DW_OK);
   while (b->h.kind == BLOCK_COMMITS && payload_next_commit(raw, n, &at, &commit) == DW_OK) {
     size_t op_at = 0;
@@ -160,17 +170,16 @@ static int note_block(void *arg, const char *path, uint64_t off, const struct wa
 /* The log first, then what readers see: what is trimmed in between has been applied. */
 void cluster_follower_holds(struct crash_cluster *c, int node, size_t logged[WRITERS][UNITS],
                             size_t shown[WRITERS][UNITS]) {
-  struct log_look look = {c->load.model, logged};
+  struct log_look look = {c->load.model, logged, c->node[node].data, NULL};
   struct wal_inspect how = {.arg = &look, .on_block = note_block};
   struct wal_inspect_report rep;
   struct node_file id;
   memset(logged, 0, sizeof(size_t[WRITERS][UNITS]));
   ck_assert_int_eq(node_file_load(env_posix(), c->node[node].data, &id), DW_OK);
   char *path = path_generation(c->node[node].data, "wal", id.generation);
-  struct key_ring *keys = NULL;
-  ck_assert_int_eq(key_ring_open(env_posix(), c->node[node].data, false, test_key_source(), &keys), DW_OK);
+  ck_assert_int_eq(key_ring_open(env_posix(), look.data, false, test_key_source(), &look.keys), DW_OK);
   int rc = wal_inspect(env_posix(), path, &how, &rep);
-  key_ring_close(keys);
+  key_ring_close(look.keys);
   /* No log: it has not met its primary yet. */
   ck_assert_msg(rc == DW_OK || rc == DW_NOT_FOUND, "%s: %s", path, rep.problem[0] ? rep.problem : dw_last_error());
   free(path);
