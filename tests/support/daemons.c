@@ -321,7 +321,8 @@ long long status_number(int port, const char *name) {
   char key[64];
   resp_once(port, json, sizeof json, "DW.STATUS");
   snprintf(key, sizeof key, "\"%s\":", name);
-  const char *p = strstr(json, key);
+  const char *p = NULL; /* the last match, because the followers' fields come before the node's own */
+  for (const char *at = json; (at = strstr(at, key)); at++) p = at;
   if (!p) return -1;
   p += strlen(key);
   while (*p == ' ' || *p == '\t') p++;

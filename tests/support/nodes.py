@@ -391,12 +391,12 @@ class Node(RespServer):
         streaming = {f["listen_address"] for f in status["followers"] if f["state"] == "streaming"}
         for node in self.processes.nodes:
             if node.peer in streaming and node.is_running() and not node.is_frozen() and not node.programs:
-                await_(f"{node.name} to know its primary", node.knows_primary)
+                await_(f"{node.name} to know its primary", functools.partial(node.knows_primary, status["node_id"]))
 
-    def knows_primary(self):
+    def knows_primary(self, node_id):
         """Also true if the node cannot be asked, for example because it has no port for clients."""
         status = attempt(self.status)
-        return not status or status["primary_client"]
+        return not status or (status["primary_node"] == node_id and status["primary_client"])
 
     def await_probe(self):
         """A new primary logs a probe write once its followers have caught up. Returns its LSN, or None without a failover."""

@@ -215,12 +215,6 @@ void proxy_mode(struct proxy *p, enum proxy_mode mode) {
   pthread_mutex_unlock(&p->mu);
 }
 
-void proxy_target(struct proxy *p, uint16_t port) {
-  pthread_mutex_lock(&p->mu);
-  p->target_port = port;
-  pthread_mutex_unlock(&p->mu);
-}
-
 void proxy_cut_after(struct proxy *p, uint64_t bytes) {
   pthread_mutex_lock(&p->mu);
   p->cut_after = bytes;
