@@ -91,7 +91,7 @@ static uint64_t now_ms(void) {
   return env_posix()->ops->mono_ns(env_posix()) / 1000000;
 }
 
-static const struct dns_policy eager = {20, 0};
+static const struct dns_policy eager = {20, 0}, patient = {20, 600000};
 static struct dns_answer found;
 static void setup(void) {
   hang(false);
@@ -108,13 +108,22 @@ static int resolve(const char *name, unsigned wait_ms) {
   return dns_wait(name, eager, wait_ms, NULL, &found);
 }
 
-/* The last byte of the one address; 0: none. */
-static unsigned find(const char *name, unsigned wait_ms) {
-  if (resolve(name, wait_ms)) return 0;
+/* The last byte of the one address. */
+static unsigned found_byte(void) {
   ck_assert_uint_eq(found.count, 1);
   const struct sockaddr_in *at = &found.at[0].v4;
   ck_assert_uint_eq(ntohs(at->sin_port), 70);
   return ntohl(at->sin_addr.s_addr) & 255;
+}
+
+/* Returns 0 if the name has no address. */
+static unsigned find(const char *name, unsigned wait_ms) {
+  return resolve(name, wait_ms) ? 0 : found_byte();
+}
+
+/* Returns with no lookup running. `find` starts another one if the answer is old by the time that it wakes up. */
+static unsigned find_and_settle(const char *name) {
+  return dns_wait(name, patient, 60000, NULL, &found) ? 0 : found_byte();
 }
 
 static bool still(unsigned last) {
@@ -184,8 +193,7 @@ START_TEST(a_name_that_was_never_resolved_is_waited_for_no_longer_than_allowed) 
 END_TEST
 
 START_TEST(a_changed_address_is_used_at_the_first_attempt) {
-  const struct dns_policy patient = {20, 600000};
-  ck_assert_uint_eq(find("db:70", 60000), 1);
+  ck_assert_uint_eq(find_and_settle("db:70"), 1);
   answer = 2;
   skipped_s++; /* the answer is old */
   ck_assert_int_eq(dns_wait("db:71", patient, 60000, NULL, &found), DW_OK);
@@ -198,7 +206,7 @@ START_TEST(names_make_room_for_each_other_but_not_while_they_are_looked_up) {
   char name[20];
   for (unsigned i = 0; i < DNS_NAMES + 10; i++) {
     snprintf(name, sizeof name, "db%u:70", i);
-    ck_assert_uint_eq(find(name, 60000), 1);
+    ck_assert_uint_eq(find_and_settle(name), 1);
   }
   hang(true);
   for (unsigned i = 0; i < DNS_NAMES + 10; i++) {
