@@ -12,7 +12,7 @@
 
 static struct env_ops ops;
 static struct env env = {&ops};
-static uint64_t wall;
+static _Atomic uint64_t wall; /* the maintenance job reads it too */
 static char said[2000];
 
 static uint64_t set_wall(struct env *of) {

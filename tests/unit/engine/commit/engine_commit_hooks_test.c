@@ -46,6 +46,7 @@ static void setup(void) {
   dw_options o;
   dw_options_init(&o);
   o.durability = DW_DURABILITY_OS;
+  o.sync_interval_ms = 3600000; /* a background sync could come between an append and its shipping */
   ck_assert_int_eq(engine_open(dir, &o, NULL, &e), DW_OK);
   engine_attach(e, &ops, NULL);
 }

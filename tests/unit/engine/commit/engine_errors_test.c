@@ -44,6 +44,7 @@ START_TEST(a_write_that_memory_ran_out_for_is_not_done_and_the_next_one_is) {
 END_TEST
 
 START_TEST(a_sync_that_fails_for_space_never_says_not_done_of_what_was_logged) {
+  options.sync_interval_ms = 3600000; /* the write must meet the failing sync, not the background job */
   open_engine();
   dw_lsn lsn = 77;
   fault_env_fail(faults, FAULT_FDATASYNC, 1, DW_NO_SPACE, false);

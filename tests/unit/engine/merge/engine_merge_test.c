@@ -688,6 +688,8 @@ START_TEST(a_write_after_a_lost_delete_ends_the_same_everywhere) {
   OK(set(B, "xp", "old"));
   exchange();
   back_up(C);
+  atomic_bool *stops_sweep = &engines[A]->sweep->writing; /* A must keep the tombstone until it has the new value */
+  AWAIT("the sweep to stop", !atomic_exchange(stops_sweep, true));
   OK(del(A, "xp"));
   exchange();
   struct transfer tombstone = read_from(A);
@@ -699,6 +701,8 @@ START_TEST(a_write_after_a_lost_delete_ends_the_same_everywhere) {
   IS(B, "xp", "new");
   IS(C, "xp", "-");
   ck_assert_uint_eq(status(C).conflicts, 1);
+  exchange();
+  atomic_store(stops_sweep, false);
   AWAIT("all records to go", all_records() == 0);
   everywhere("xp", "-");
 }

@@ -315,6 +315,7 @@ START_TEST(a_tail_that_is_cut_after_a_failed_promotion_takes_its_epochs_along) {
 END_TEST
 
 START_TEST(a_promotion_whose_syncs_fail_stops_the_log_and_says_so) {
+  options.sync_interval_ms = 3600000; /* the promotion must meet the failing sync, not the background job */
   for (unsigned nth = 1;; nth++) {
     env_remove_tree(env_posix(), root);
     env_posix()->ops->mkdir(env_posix(), root);

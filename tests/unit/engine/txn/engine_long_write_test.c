@@ -98,6 +98,13 @@ static bool has_lock(char *key) {
   return conditional_write(e, NULL, NULL, &(struct conditional_write){look_for_lock, key}, NULL) == DW_CONFLICT;
 }
 
+static size_t lock_waiters(void) {
+  engine_lock(e);
+  const size_t count = e->writers.lock_waits.list.count;
+  engine_unlock(e);
+  return count;
+}
+
 /* Begins the hold only once the waiting write's thread sleeps. */
 static bool holds_log_for_two_writers(void) {
   engine_lock(e);
@@ -151,6 +158,7 @@ START_TEST(it_keeps_its_place_among_the_writes_of_its_thread_and_outlasts_its_ti
   OK(conditional_write_async(e, &brief, NULL, &(struct conditional_write){decide, &w}, false, answered, &w.rc));
   OK(put_async(&brief, "later", answered, &later));
   AWAIT("the gate", w.arrivals);
+  AWAIT("both writes to leave the queue", lock_waiters() == 2); /* a write in the queue would time out */
   clock.keys[0] = "a";
   clock.timeout_ms = 50; /* its end shows that the engine has looked at the deadlines */
   skipped_ns += 2000000ull * brief.timeout_ms;
