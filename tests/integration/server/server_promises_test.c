@@ -22,6 +22,7 @@
 
 #define WRITERS 8
 #define KEYS_MAX 20000
+#define LEAD_MAX 5000 /* how far the writers may get ahead of a slow test, which would otherwise run out of keys */
 
 static char dir[256];
 static struct daemon_proc primary, follower[2];
@@ -78,12 +79,16 @@ static bool caught_up(const struct daemon_proc *d) {
 static atomic_bool stop_writing;
 static atomic_uchar acked[WRITERS][KEYS_MAX]; /* 1: answered OK */
 static atomic_int written[WRITERS];           /* keys tried so far */
-static atomic_int total_acked;
+static atomic_int total_acked, acked_limit;
 
 static void *write_keys(void *arg) {
   int w = (int)(intptr_t)arg, i = 0, fd = -1;
   char reply[512];
   while (!atomic_load(&stop_writing) && i < KEYS_MAX) {
+    if (atomic_load(&total_acked) >= atomic_load(&acked_limit)) {
+      poll(NULL, 0, 2);
+      continue;
+    }
     if (fd < 0 && (fd = resp_connect(primary.resp_port)) < 0) {
       poll(NULL, 0, 2); /* the primary is away: try again */
       continue;
@@ -119,6 +124,7 @@ static void stop_writers(void) {
 /* Lets the writers get n more answers. */
 static void let_write(int n) {
   int goal = atomic_load(&total_acked) + n;
+  atomic_store(&acked_limit, goal + LEAD_MAX);
   AWAIT("writers to get on", atomic_load(&total_acked) >= goal);
 }
 
