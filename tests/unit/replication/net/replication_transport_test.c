@@ -111,6 +111,7 @@ static void on_drained(void *owner, size_t n) {
   fx.sent += n;
   pthread_mutex_lock(&fx.mu);
   fx.drained += n;
+  pthread_cond_broadcast(&fx.cond);
   pthread_mutex_unlock(&fx.mu);
   send_on();
 }
@@ -371,7 +372,7 @@ START_TEST(a_reader_that_stops_stops_the_writer_and_loses_nothing) {
   tell("read");
   AWAIT(fx.received == MESSAGE_BYTES);
   ck_assert_uint_eq(fx.sum, place_sum(fx.message, MESSAGE_BYTES, 0));
-  ck_assert_uint_gt(fx.drained, 0); /* the asynchronous way was taken */
+  AWAIT(fx.drained > 0); /* the asynchronous way was taken */
 }
 END_TEST
 

@@ -11,7 +11,8 @@
 #include "tests/support/resp_talk.h"
 
 #define USAGE_PROMOTE "-ERR usage: DW.PROMOTE [FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]\r\n"
-#define A63 "an-address-of-63-bytes-that-is-the-longest-that-can-be-told:637" /* DW_ADDRESS_BYTES - 1 */
+/* The empty label makes the name invalid, so the node sends no DNS query. */
+#define A63 "an..address-of-63-bytes-that-is-the-longest-that-a-node-has:637" /* DW_ADDRESS_BYTES - 1 */
 #define A64 A63 "0"
 
 #define HELLO(begin, proto)                                                                                            \
