@@ -86,6 +86,8 @@ def rebuild_home_of_two_prefixes(a, b, c):
     set_up(a)
     a.call("DW.MERGE", "REPLACE", "n1", merge_status(a)["incarnation"])
     dabbawal("link", "add", a.resp, "n2", b.resp, "--prefix", "own:b")
+    # It uses no right until the upkeep has listed its pullers. The same step announces its support.
+    await_("the upkeep", lambda: not merge_status(a)["older_clusters"])
 
 
 def accept_rebuilt_home(a, b):

@@ -88,6 +88,7 @@ def the_operator_can_give_up_the_lost_writes_of_one_recovery(a, b):
     await_loss(restore(), b)
     says(dabbawal("merge", "stop-waiting", a.resp, "n3", code=1), "neither linked in only one direction")
     dabbawal("merge", "stop-waiting", a.resp, "n2")
+    await_recovery(a)  # it ends in the background, and a restart before that would resume it
     assert a.pipeline("DECR stock", "DECR balance") == [99, 499]
     deliver(a.restart(), b)
     assert a.call("DECR", "balance") == 498 and not merge_status(a)["recovering"]
