@@ -50,6 +50,7 @@ def diverged_writes_of_a_fast_clock_are_erased(old, new):
     diverged = next(pathlib.Path(old.dir).glob("diverged/*.blocks"))
     shutil.copy(diverged, "copy.blocks")
     erasure = erase(new, "customer")
+    old.await_lsn("commit_lsn", new.status()["commit_lsn"])  # the erasure does not wait for a follower that is still catching up
     shown = dabbawal("diverged", "show", diverged)
     assert SECRET not in shown and "(erased)" in shown and "newer" in shown, shown
     said = dabbawal("diverged", "replay", "copy.blocks", "--to", new.resp)
@@ -149,6 +150,7 @@ def a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure(a, c):
 def a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way(a, b, c):
     """`c` learns the time of `a` only through `b`."""
     run_ahead(a)
+    a.env["DW_CLOCK"] = ""  # libfaketime hides a skip from it, but the skip would still end all of its waits at once
     start_named(a, b, c)
     a.set("customer:again", SECRET)
     for node, source in ((b, a), (c, b), (a, b), (b, c)):

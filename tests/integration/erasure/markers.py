@@ -85,7 +85,10 @@ def erase_in_doubt(node, how, key):
     assert shows_key()
     with node.connect() as client:
         client.call("DW.MODE", "DEFAULT", "TIMEOUT", 20000)
-        client.send(("DW.ERASE", how, key))
+        if node.status()["mode"] == "semi-sync":  # the delete waits for the whole timeout, and the erasure is logged only after it
+            clock.time_out_once_logged(node, client, ("DW.ERASE", how, key), timeout_s=20)
+        else:
+            client.send(("DW.ERASE", how, key))
         await_("the erasure in the log", lambda: not shows_key())
         clock.skip(20)
         while not select.select([client.socket], [], [], 0.1)[0]:  # in async mode, the wait begins only after a flush
