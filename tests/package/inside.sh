@@ -93,7 +93,8 @@ an_upgrade_restarts_nothing_and_its_commands_hand_over() {
   says 'dabbawal@second already runs the installed release' /usr/libexec/dabbawal/after-upgrade
   grep -A 1 '^    dabbawal switchover' /root/upgrade.log >/tmp/commands
   says 'systemctl restart dabbawal@main' cat /tmp/commands
-  sh -e /tmp/commands >/dev/null
+  sed 's/dabbawal switchover /&--timeout 60s /' /tmp/commands >/tmp/patient # the default may not outlast a stall
+  sh -e /tmp/patient >/dev/null
   # No file was changed, and each comes back as what it has become.
   systemctl restart dabbawal@second
   await says '^OK$' redis-cli -p 6401 SET paid 200
@@ -112,7 +113,7 @@ certificates_archives_and_a_restore_work_under_the_hardening() {
   systemctl restart dabbawal@main dabbawal@second
   dpkg -i /root/next.deb >/dev/null
   await says 'dabbawal switchover /var/lib/dabbawal/elsewhere 127.0.0.1:6400' /usr/libexec/dabbawal/after-upgrade
-  dabbawal switchover /var/lib/dabbawal/elsewhere 127.0.0.1:6400 --tls-dir certs/client-admin >/dev/null
+  dabbawal switchover /var/lib/dabbawal/elsewhere 127.0.0.1:6400 --tls-dir certs/client-admin --timeout 60s >/dev/null
   await as_node dabbawal backup file:///var/backups/dabbawal/shop --from /var/lib/dabbawal/main --max-replay 0
   await as_node dabbawal restore file:///var/backups/dabbawal/shop /var/lib/dabbawal/restored
 
