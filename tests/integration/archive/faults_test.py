@@ -20,6 +20,7 @@ from processes import HOST, Processes, await_
 from scenes import chosen
 
 URL = "s3://bucket/a"
+HEADER_BYTES = 128  # of a log object
 TIME = r"\d{4}-\d\d-\d\dT[\d:.]+Z"
 
 
@@ -141,6 +142,12 @@ def log_object(store, lsn):
     return key
 
 
+def await_indexed(store, lsn):
+    """An index has a copy of each object's header."""
+    header = store.objects[log_object(store, lsn)][:HEADER_BYTES]
+    await_(f"LSN {lsn} in an index", lambda: any(header in store.objects[key] for key in store.keys("/index/")))
+
+
 def remove_log(store, last):
     """What --keep does when the commits up to `last` are old enough."""
     [cluster] = {key.split("/")[1] for key in store.keys("/log/")}
@@ -183,7 +190,7 @@ def a_refusal_names_the_nearest_restorable_points(processes, store):
     node.back_up()
     node.archive(2)
     node.back_up()
-    store.await_checks(2)
+    await_indexed(store, 9)
     node.kill()
     store.delete(log_object(store, 4))
     assert suggested(processes, "--to-lsn", 4, code=4) == [3, 7]
@@ -214,7 +221,7 @@ def printed_times_select_their_commit(processes, store):
 def cold_objects_are_unavailable_until_a_copy_is_ready(processes, store):
     node = archiving_node(processes, store)
     node.archive(2)
-    store.await_checks(2)  # an index lists all objects, so only the listing shows which are cold
+    await_indexed(store, 3)  # only the listing then shows which objects are cold
     node.kill()
     remove_log(store, 1)
     for cold in store.keys("/pieces/"), [log_object(store, 2)], store.keys("/base/"):
@@ -266,7 +273,8 @@ def unreadable_objects_that_are_not_needed_block_nothing(processes, store):
 
 
 def acknowledge_loss(node, store, expected):
-    await_("the loss is recorded", lambda: "archive-loss" in node.problems() and store.keys(".loss"))
+    """A missing marker is a loss of its own, which the node may find some rounds later. It puts the marker back then."""
+    await_("the loss is recorded", lambda: "archive-loss" in node.problems() and store.keys(".loss") and store.keys("dabbawal-archive"))
     assert re.search(expected, node.status()["archive"]["loss"]), node.status()["archive"]
     assert 'problem="archive-loss"} 1' in node.get("/metrics")
     store.await_checks(12)

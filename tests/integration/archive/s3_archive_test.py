@@ -75,8 +75,9 @@ def main(processes):
     then_lsn, then = await_("the log trimmed", trimmed), primary.checksum()
     follower.start()
     await_("the follower", lambda: follower.status()["applied_lsn"] == then_lsn)
+    follower.await_log("from the archive")
     said = follower.log()
-    assert "from the archive" in said and "bootstrap finished" not in said and follower.checksum() == then, said
+    assert "bootstrap finished" not in said and follower.checksum() == then, said
 
     dabbawal("backup", URL, "--from", follower.resp, "--max-replay", "0")
     last = write(primary, range(400, 500))

@@ -77,6 +77,7 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
     hand_over, again = eventually("an heir", lambda: doctor(n2.resp, "--restart", 1), has_advice)["question"]["commands"]
     paste(f"{hand_over} --timeout 30s")
     heir, other = (n2, n3) if hand_over.endswith(f":{n2.resp}") else (n3, n2)
+    heir.await_followers(2)  # the answer is also SAFE while n1 is disconnected, and it changes if n1 connects first
     answer(SAFE, *again.split()[2:])
     says(paste(f"{again} --timeout 20s"), "SAFE to restart node n1.")
     n1.stop()

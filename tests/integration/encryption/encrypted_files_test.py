@@ -259,7 +259,7 @@ class EncryptedFiles(unittest.TestCase):
         self.assertEqual(re.findall(f"{MARKER}:(\\w+):1", fed), ["first", "second"])
         follower = Marked(self, "follower", primary.follow, *options)
         follower.catch_up(primary)
-        self.assertIn("from the archive", follower.log())
+        follower.await_log("from the archive")
 
         shutil.rmtree(next(pathlib.Path(f"{self.dir}/archive").glob("*/keys")))
         self.refused("restore", self.url, f"{self.dir}/restored")

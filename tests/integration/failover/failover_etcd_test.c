@@ -288,6 +288,17 @@ START_TEST(a_primary_that_was_stopped_and_started_leads_again_well_within_a_leas
 }
 END_TEST
 
+/* A first primary records its epoch after it has opened. Until then, its next start counts as the first one. */
+static bool epoch_is_recorded(void) {
+  struct coord_entries l;
+  bool recorded = false;
+  ck_assert_int_eq(c->ops->list(c, "/dabbawal/shop/", CALL_MS, &l), DW_OK);
+  for (size_t i = 0; i < l.count; i++)
+    recorded |= strcmp(l.e[i].key, "epoch") == 0 && !strstr(l.e[i].value, "\"epoch\":\"0\"");
+  coord_entries_free(&l);
+  return recorded;
+}
+
 /* The record still names it. What a restart finds is no more than what the restart before made: an empty follower. */
 START_TEST(a_primary_whose_directory_was_emptied_begins_no_second_cluster_however_often_it_starts) {
   char reply[200];
@@ -296,6 +307,7 @@ START_TEST(a_primary_whose_directory_was_emptied_begins_no_second_cluster_howeve
   AWAIT("it leads", opened_as("primary"));
   resp_once(node.resp_port, reply, sizeof reply, "SET k v");
   ck_assert_str_eq(reply, "+OK");
+  AWAIT("the record", epoch_is_recorded());
   daemon_kill9(&node);
   daemon_start(&node);
   AWAIT("with its data it comes back", opened_as("primary"));

@@ -9,7 +9,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import dabbawal, execute, start_cluster, tool
 from processes import HOST, await_, eventually
-from regions import start_in, succeeds
+from regions import contains, start_in, succeeds
 from scenes import play, says
 
 PASSWORD = "a-password-for-the-test"
@@ -44,6 +44,7 @@ def the_suggested_commands_fix_a_new_cluster(n1, n2):
     start_cluster((n1, n2), *archive)
     n1.await_followers(1, counting=False)
     n1.set("a", 1)
+    await_("the audit logs", lambda: all(contains(node.dir, '"event":"started"') for node in (n1, n2)))
     first = report(n2.resp)
     assert first["complete"] and first["code"] == 6 and len(first["nodes"]) == 2 and len(first["copies"]) == 3, first
     says(dabbawal("doctor", "--timeout", "20s", "--compliance", n1.resp, code=6),
@@ -55,7 +56,8 @@ def the_suggested_commands_fix_a_new_cluster(n1, n2):
     fix("restore-test", "No audit log", n1.resp)
     n2.redis.execute_command("DW.DRILL", "VERDICT", "earlier", "FAILED")
     fix("failover-drill", "did not pass", n1.resp)
-    says(report(n1.resp)["nodes"][0]["last_failover_drill"]["what"], "passed")
+    # The finding ends with the verdict of any node, and each node writes its audit log in the background.
+    eventually("the verdict at n1", lambda: report(n1.resp)["nodes"][0], lambda node: "passed" in node["last_failover_drill"]["what"])
     lsn = n1.set("b", 1)
     succeeds("backup", archive[1], "--from", n1.resp, "--max-replay", 0)
     n1.set("c", 1)

@@ -240,7 +240,8 @@ def a_primary_that_takes_no_writes(p, page):
     page.look("critical")
     new.start("--node-id=2", "--name=n2", "--mode=sync", *peers(old), "--primary", old.peer)
     page.shows("#followers", "streaming")
-    old.ask("SET", "k", "v")
+    old.await_followers(1)  # a follower streams before it counts, and before it has the data that a promotion needs
+    old.set("k", "v")
     old.freeze()  # a primary that answers would hand over and follow
     with concurrent.futures.ThreadPoolExecutor() as pool:
         promotion = pool.submit(dabbawal, "promote", new.address, "--timeout", "30s")
@@ -284,6 +285,7 @@ def a_learner_and_a_pending_change(p, page):
     page.shows("#regions", "reduced protection", "delhi", "1 of 1 voter connected")
     page.shows("#membership", "2 voters, 1 learner", "Node n2", f"{HOST}:{unused}")
     assert "pending" not in page.text("#membership")
+    voter.await_lsn("applied_lsn", primary.set("k", "v"))  # the write that confirms the last change must not pass for the next one
     voter.freeze()
     with primary.connect() as client:
         clock.time_out_once_logged(primary, client, "DW.MEMBER SET n2 priority 7 TIMEOUT 200", timeout_s=0.2)
