@@ -41,6 +41,12 @@ def start_sync(cluster, *flags):
         await_("the primary to be known", lambda n=node: len(n.status()["members"]) == len(cluster))
 
 
+def await_caught_up(primary):
+    """A voter that lags by a second does not count for a change. The write follows the record that confirms the last change."""
+    lsn = primary.set("a", 1)
+    primary.await_status("all followers to have applied the log", lambda status: all(f["applied_lsn"] >= lsn for f in status["followers"]))
+
+
 def audited(node, **fields):
     """Awaits a line of the audit log whose fields contain these texts. None stands for a field that is absent."""
     def matches(line):
@@ -104,6 +110,7 @@ def one_node_grows_to_three(n1, n2, n3):
     audited(n1, event="membership", what="gets its vote", via="node")
     says(dabbawal("member", "add", n2.resp, n2.listen), "is already a voter")
 
+    await_caught_up(n1)
     dabbawal("member", "add", n2.resp, n3.listen, "--no-wait")
     says(refused_soon("member", "add", n2.resp, n3.listen),
          "has answered the primary", "Check that the node runs", f"dabbawal member remove {n2.address} {n3.peer}")
@@ -112,8 +119,11 @@ def one_node_grows_to_three(n1, n2, n3):
     n3.start("--name", "n3", "--primary", n1.listen)
     says(dabbawal("member", "add", n1.resp, n3.listen), "n3 is a voter")
 
+    await_caught_up(n1)
     dabbawal("member", "set", n3.resp, n3.status()["node_id"], "priority=0")
+    await_caught_up(n1)
     dabbawal("member", "set", n3.resp, n3.peer, "region=delhi")
+    await_caught_up(n1)
     n1.redis.execute_command("DW.CLUSTER", "set", "ACKS", 2)
     version = n1.metric("membership_version")[0]
     await_("n2 to have it", lambda: (m := n2.status()["membership"])["version"] == version and not m["pending"])
@@ -228,7 +238,7 @@ def only_a_brief_refusal_is_retried(node):
 def remove_the_primary(n1, n2, n3):
     """The voter with the highest priority takes over, and the old primary learns that it was removed."""
     dabbawal("member", "set", n2.resp, "n3", "priority=200")
-    n3.await_lsn("durable_lsn", n1.set("a", 1))  # a promotion fails if a membership record arrives during it
+    await_caught_up(n1)  # a promotion also fails if a membership record arrives during it
     says(dabbawal("member", "remove", n2.resp, "n1"), "switching over to n3", "OK version=")
     assert states(n3) == {"n2": "voter", "n3": "voter"} and n3.redis.get("a") == b"1"
     n3.set("b", 1)
@@ -255,6 +265,7 @@ def the_primary_is_removed_after_a_switchover(n1, n2, n3):
     dabbawal("member", "set", n1.resp, "n2", "priority=0")
     dabbawal("config", n3.resp, "priority=0")
     await_("n3 to list both", lambda: [m["priority"] for m in n3.status()["membership"]["members"]].count(0) == 2)
+    await_caught_up(n1)
     says(dabbawal("member", "remove", n1.resp, "n1", code=1), "no voter can replace the primary")
     assert n1.status()["term"] == 0
     dabbawal("member", "set", n1.resp, "n2", "priority=100")
@@ -276,6 +287,7 @@ def a_voter_without_etcd_does_not_succeed_the_primary(n1, n2, n3):
     start_sync((n1, n2), *etcd)
     n3.start("--name", "n3", "--mode", "sync", "--primary", n1.listen, "--priority", 200)
     dabbawal("member", "add", n1.resp, n3.listen)
+    await_caught_up(n1)
     says(dabbawal("member", "remove", n1.resp, "n1"), "switching over to n2", "OK version=")
 
 

@@ -72,6 +72,7 @@ START_TEST(priority_and_region_change_on_all_nodes_without_a_reconnection) {
   for (int i = 0; i < 3; i++) AWAIT("the new values", shows(&c.node[i], f1, 7, "pune"));
   AWAIT("the follower's region", node_as_follower(p, f1, &follower) && strcmp(follower.region, "pune") == 0);
   ck_assert(shows(p, f2, 100, ""));
+  await_same(p, f1); /* the primary's list of members can show the region before the record arrives */
   node_reopen(f1);
   ck_assert_str_eq(status(f1)->region, "pune");
   const struct failover_membership m = for_failover(f1);

@@ -217,18 +217,29 @@ static int present_primary(void) {
   return who;
 }
 
+/* A failed promotion can leave such a promise behind. It fences the primary as soon as that node follows it. */
+static bool later_epoch_is_promised(int primary) {
+  dw_status own, s;
+  node_status(&c.node[primary], &own);
+  for (int i = 0; i < NODES; i++) {
+    node_status(&c.node[i], &s);
+    if (s.promised_epoch > own.epoch) return true;
+  }
+  return false;
+}
+
 /* Whoever can be promoted. Followers that lack what the present primary has, and follow somebody else, can't: then it
- * stays. */
+ * stays, unless it needs a new election. */
 static int settle(void) {
   dw_status s;
   char why[NODES][200] = {{0}};
   for (int i = 0;; i++) {
     int node = i % NODES;
     node_status(&c.node[node], &s);
-    if (s.role == DW_PRIMARY && s.fenced) dw_follow(c.node[node].e, NULL);
+    if (s.role == DW_PRIMARY && (s.fenced || later_epoch_is_promised(node))) dw_follow(c.node[node].e, NULL);
     bool chosen = dw_promote(c.node[node].e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK;
     if (!chosen) snprintf(why[node], sizeof why[node], "%s", dw_last_error());
-    if (!chosen && i >= NODES) chosen = present_primary() == node;
+    if (!chosen && i >= NODES) chosen = present_primary() == node && !later_epoch_is_promised(node);
     if (chosen) {
       for (int k = 0; k < NODES; k++)
         if (k != node) dw_rejoin(c.node[k].e, c.node[node].listen);

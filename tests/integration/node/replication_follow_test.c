@@ -45,6 +45,7 @@ START_TEST(a_node_follows_neither_itself_nor_who_follows_it) {
   node_open(f2);
   await_streaming(p, 1);
   await_streaming(f1, 1);
+  await_primary_state(f2, DW_PEER_STREAMING); /* it answers the check for a cycle only after it has joined */
   refused(p, p->listen, "that is this node's own address");
   refused(p, alias(p), "that is this node's own address");
   refused(p, f1->listen, "follows this node, so there would be no primary");

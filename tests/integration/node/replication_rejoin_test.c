@@ -115,6 +115,14 @@ static void await_rejoined(struct cluster_node *n) {
   assert_equal_data(f1, n);
 }
 
+static void await_log_in_order(struct cluster_node *n, const char *first, const char *second) {
+  await_log(n, second);
+  pthread_mutex_lock(&n->log_mu);
+  const char *a = strstr(n->log, first), *b = strstr(n->log, second);
+  pthread_mutex_unlock(&n->log_mu);
+  ck_assert_msg(a && b && a < b, "'%s' is not logged before '%s'", first, second);
+}
+
 /* ---- what is in the files -------------------------------------------------------------------- */
 
 struct kept {
@@ -207,10 +215,7 @@ START_TEST(an_old_primary_with_commits_of_its_own_keeps_them_and_rejoins_by_itse
   ck_assert_uint_eq(s.diverged_files, 1);
   ck_assert_uint_eq(s.diverged_commits, 11);
   ck_assert_uint_eq(s.bootstraps, 1);
-  await_log(p, "receiving a checkpoint");
-  const char *said = strstr(p->log, "11 commits, LSN 201 to 211, are not in the history of node 2");
-  const char *took = strstr(p->log, "receiving a checkpoint");
-  ck_assert(said && took && said < took);
+  await_log_in_order(p, "11 commits, LSN 201 to 211, are not in the history of node 2", "receiving a checkpoint");
   node_reopen(p); /* its files stay, and it does not become a primary again */
   await_rejoined(p);
   node_status(p, &s);
@@ -284,9 +289,7 @@ START_TEST(an_unapplied_tail_is_kept_before_it_is_cut) {
   ck_assert_uint_eq(s.diverged_commits, 1);
   ck_assert_uint_eq(puts_kept(p, "doubt"), 1);
   ck_assert_uint_eq(kept_by(p).h.reason, DIVERGED_CUT);
-  await_log(p, "dropped the unapplied log tail");
-  const char *said = strstr(p->log, "1 commits, LSN 21 to 21"), *cut = strstr(p->log, "dropped the unapplied log tail");
-  ck_assert(said && cut && said < cut);
+  await_log_in_order(p, "1 commits, LSN 21 to 21", "dropped the unapplied log tail");
 }
 END_TEST
 
