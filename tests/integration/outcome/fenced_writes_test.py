@@ -85,6 +85,7 @@ class Cluster:
     def __init__(self, processes, *more):
         self.primary, self.next, self.third = nodes = [Node(processes, name) for name in ("n1", "n2", "n3")]
         self.keys, self.unused, self.far = 0, f"{HOST}:{free_ports(1)[0]}", Node(processes, "far")
+        self.more = more
         for number, node in enumerate(nodes, 1):
             node.follows = None if node is self.primary else self.primary
             node.start(f"--node-id={number}", "--mode=sync", "--acks=2", "--ack-timeout=300s", "--peer-timeout=300s", *peers(*nodes), *more)
@@ -166,7 +167,18 @@ class Cluster:
         self.third.follows = self.primary
         self.third.start()
         self.primary.await_status("the probe write", lambda s: s["last_failover"]["probe_lsn"])  # it could pass for the next command
+        self.await_merge_recovery()
         self.await_writes()
+
+    def await_merge_recovery(self):
+        """A cluster with a name logs one record in the background after a forced promotion, and only the log shows that.
+
+        The record could pass for the next command, or hold it up. An erasure may have purged it."""
+        status = self.primary.status()
+        first_lsn = status["last_failover"]["start_lsn"] + 1
+        if status["multi_primary"]:
+            await_("the record of the recovery", lambda: self.primary.status()["oldest_lsn"] > first_lsn or "shares-gap" in dabbawal(
+                "wal", "dump", self.primary.dir, "--from", first_lsn, *self.more, code=None))
 
     def check_outcomes(self, *texts):
         prepared, logged, kept = [self.commands_of(text) for text in texts], [], []

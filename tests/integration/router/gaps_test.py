@@ -498,6 +498,7 @@ def a_stalled_first_listener_on_a_new_primary_closes_its_subscriber(processes):
     (new, old), relay, router = relayed_cluster(processes, 2, kind=StallingRelay)
     switch_over(new, old)
     router.await_primary(old)
+    old.await_followers(1, counting=False)  # a former primary stays fenced if it stops before it is told to follow
     new.stop()
     subscriber = subscribe(router, "news")
     relay.stall(new.start)
@@ -556,12 +557,16 @@ def events_that_config_set_has_enabled_go_on(processes):
     router.call("CONFIG", "SET", "notify-keyspace-events", "E$")
     await_("the setting on the follower", lambda: classes_of(nodes[1]) == "$E")
     subscriber = subscribe(router, SETS, *nodes)
-    for key, change in (("a", lambda: switch_over(*nodes)), ("b", lambda: nodes[1].kill().start())):
-        change()
-        # Until the router has the former primary's last setting, it cannot rule out a gap in a further restart.
-        await_("the router to probe the former primary", lambda: router.node(nodes[0])["role"] == "follower")
-        router.call("SET", key, 1)
-        expect(subscriber, key)
+    switch_over(*nodes)
+    nodes[1].await_followers(1, counting=False)  # the former primary stays fenced if the new one dies before telling it to follow
+    nodes[1].await_probe()  # a write between the subscriber's last event and the restart would count as a gap
+    # Until the router has the former primary's last setting, it cannot rule out a gap in a further restart.
+    await_("the router to probe the former primary", lambda: router.node(nodes[0])["role"] == "follower")
+    router.call("SET", "a", 1)
+    expect(subscriber, "a")
+    nodes[1].kill().start()
+    router.call("SET", "b", 1)
+    expect(subscriber, "b")
     nodes[1].call("CONFIG", "SET", "notify-keyspace-events", "Eg$")  # this newer setting reaches no other node
     news = subscribe(router, "news", *nodes)
     nodes[1].await_followers(1, counting=False)

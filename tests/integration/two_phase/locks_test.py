@@ -68,8 +68,8 @@ def every_write_waits_and_then_fails(node):
 def waiting_writes_continue_in_order(node):
     r = node.start("--mode", "async", "--ack-timeout", f"{PATIENCE_S}s").redis
     r.config_set("notify-keyspace-events", "KA")
-    events = r.pubsub(ignore_subscribe_messages=True)
-    events.subscribe("__keyspace@0__:n", "__keyspace@0__:marker")
+    events = node.connect()
+    events.pipeline("SUBSCRIBE __keyspace@0__:n", "SUBSCRIBE __keyspace@0__:marker")
     mover, popper = send(node, "BLMOVE source target LEFT RIGHT 0"), send(node, "BLPOP jobs 0")
     await_("both to block", lambda: r.info("clients")["blocked_clients"] == 2)
     txn = prepare(r, "SET n 10", "RPUSH target first", "RPUSH jobs job")
@@ -81,8 +81,7 @@ def waiting_writes_continue_in_order(node):
     assert [pipelined.reply(binary=True) for _ in range(4)] == [11, b"11", b"OK", 12]
     assert (mover.reply(binary=True), popper.reply(binary=True)) == (b"second", [b"jobs", b"job"])
     assert r.lrange("target", 0, -1) == [b"first", b"second"]
-    heard = events.listen()
-    assert [next(heard)["channel"].split(b":")[1] for _ in range(2)] == [b"marker", b"n"]
+    assert [events.reply()[1].split(":")[1] for _ in range(2)] == ["marker", "n"]
 
 
 def large_commands_that_wait_leave_workers_for_others(node):
