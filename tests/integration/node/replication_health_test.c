@@ -38,7 +38,6 @@ static struct known_node known_node_at(struct cluster_node *n, uint64_t node_id)
   return k ? *k : (struct known_node){0};
 }
 
-/* A follower notes now and then who else is there. */
 static void await_known_member(struct cluster_node *n, uint64_t node_id) {
   AWAIT("it knows the other one", known_node_at(n, node_id).member);
 }
