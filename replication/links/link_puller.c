@@ -53,8 +53,7 @@ struct link_puller {
   uint64_t written_ns, checked_ns;
 
   struct merge_origin_bytes source_origin;
-  struct link_memory own_memory; /* stands in for a missing one */
-  struct buf direct;             /* as in HELLO */
+  struct buf direct; /* as in HELLO */
   uint64_t changes_at_start, started_ns;
   struct buf waiting; /* a message whose needs have not arrived, or empty */
   uint64_t waiting_since_ns;
@@ -136,7 +135,6 @@ int link_puller_create(const struct link_puller_options *opt, struct link_puller
   struct link_puller *p = calloc(1, sizeof *p);
   if (!p) return dw_fail_nomem(sizeof *p);
   p->opt = *opt;
-  if (!opt->memory) p->opt.memory = &p->own_memory;
   p->changes_at_start = opt->report->changes;
   p->started_ns = env_mono_ns(engine_env(opt->engine));
   const int rc = prepare(p, opt->name);
@@ -160,7 +158,6 @@ void link_puller_destroy(struct link_puller *p) {
   link_writer_destroy(p->writer);
   link_compression_free(&p->compression);
   buf_free(&p->residency);
-  buf_free(&p->own_memory.wanted);
   buf_free(&p->direct);
   buf_free(&p->waiting);
   merge_summary_free(&p->summary);
@@ -290,6 +287,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m, uin
                                         .held = m->disagreement.size ? &m->position : NULL,
                                         .stores_no_position = m->disagreement.size && !(m->flags & LINK_HAS_POSITION),
                                         .epoch = p->epoch,
+                                        .last_sequence = &p->opt.memory->last_sequence,
                                         .wake = p->opt.wake,
                                         .arg = p->opt.arg};
   const int rc = link_writer_create(&o, &p->writer);

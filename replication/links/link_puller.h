@@ -34,6 +34,7 @@ uint64_t link_yield_until_ns(dw_link_priority, unsigned behind, uint64_t now_ns)
 /* What one connection of a link leaves for the next. Zero-initialize it, and free `wanted` at the end. */
 struct link_memory {
   struct buf wanted;       /* as in struct link_message */
+  uint64_t last_sequence;  /* as in struct link_writer_options */
   uint64_t relay_until_ns; /* a direct link has fallen behind, so the source should leave out nothing until then */
   bool compares_again;     /* the next snapshot is a second pass, so it needs no third */
   bool was_hello_late;     /* a source that always answers late is not asked again and again */
@@ -43,8 +44,8 @@ struct link_puller_options {
   dw_engine *engine;
   const char *name;           /* of the link */
   struct link_report *report; /* borrowed; only calls of the puller change it */
-  struct link_memory *memory; /* likewise. If it is NULL, the link cannot copy a large collection */
-  struct link_mesh *mesh;     /* borrowed; may be NULL, and needs `memory` */
+  struct link_memory *memory; /* likewise */
+  struct link_mesh *mesh;     /* borrowed; may be NULL */
   /* Asks for a call of link_puller_step. Any thread may call it, but not after link_puller_destroy. May be NULL. */
   void (*wake)(void *arg);
   void *arg;

@@ -15,8 +15,8 @@
 
 /* How far a link has got. Each commit of its puller writes this record. */
 struct link_place {
-  /* The LSN of the last change of the link's settings, and the number of the puller's commits since then. A commit is
-   * refused unless it follows these, so none is logged after one that failed, or after the link was paused. */
+  /* The LSN of the last change of the link's settings, and a number that identifies the puller's last commit. A commit
+   * is refused unless it follows these, so none is logged after one that failed, or after the link was paused. */
   uint64_t generation, sequence;
   struct merge_origin_bytes origin; /* of the source when it sent the commit's records; zero until the first commit */
   bool has_position;                /* false until the first snapshot is complete */

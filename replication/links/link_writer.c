@@ -26,6 +26,7 @@ struct write {
   struct link_writer *writer;
   struct link_batch batch;
   struct link_place place;         /* after the write */
+  uint64_t previous_sequence;      /* of the write that it must follow */
   struct prefetch_set *prefetched; /* this cluster's records of the batch's keys; may be NULL */
   struct erasure_suspects suspects;
   struct link_place stored; /* before the write */
@@ -52,10 +53,7 @@ struct link_writer {
   bool source_lost_commits;       /* as in struct erasure_arrival */
   struct erasure_link *erasures;
 
-  /* The sequence number of the last write that was not refused. Only decide uses it. The stored number alone could be
-   * from a write of the previous connection that was not yet applied when this one began. */
-  uint64_t accepted;
-
+  uint64_t *last_sequence; /* as in the options */
   struct link_place place; /* after the newest write */
   struct link_batch next;
   struct write writes[WRITES_IN_FLIGHT];
@@ -119,7 +117,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   w->holds_position = o->held != NULL;
   w->stores_no_position = o->stores_no_position;
   if (o->held) w->place.position = *o->held;
-  w->accepted = o->place.sequence;
+  w->last_sequence = o->last_sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
   *out = w;
   return DW_OK;
@@ -236,10 +234,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   struct link_place stored;
   int rc = link_place_get(v, w->name, &stored);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  if (rc || stored.generation != write->place.generation || stored.sequence + 1 != write->place.sequence ||
-      stored.sequence > w->accepted || write_view_epoch(v) != w->epoch)
+  if (rc || stored.generation != write->place.generation || stored.sequence != write->previous_sequence ||
+      write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
-  w->accepted = write->place.sequence;
   if ((rc = merge_check_source(v, NULL, &w->source)) || (rc = merge_check_families(v, w->families))) return rc;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
@@ -322,10 +319,10 @@ int link_writer_submit(struct link_writer *w) {
   const enum write_priority priority = admission_priority(w->e, PRIORITY_BULK);
   if (w->count == WRITES_IN_FLIGHT || (priority && !engine_admits_bulk(w->e))) return DW_WOULD_BLOCK;
   struct write *write = &w->writes[(w->oldest + w->count) % WRITES_IN_FLIGHT];
-  *write = (struct write){.writer = w, .batch = w->next, .place = w->place};
+  *write = (struct write){.writer = w, .batch = w->next, .place = w->place, .previous_sequence = w->place.sequence};
   int rc = find_suspects(w, &write->suspects);
   if (!is_long(write)) write->prefetched = prefetch_records(w);
-  write->place.sequence++;
+  write->place.sequence = *w->last_sequence = greatest(*w->last_sequence, w->place.sequence) + 1;
   write->place.has_position = w->next.has_position;
   if (!w->holds_position) write->place.position = w->next.position;
   pthread_mutex_lock(&w->mu);

@@ -3,7 +3,10 @@
 #include <stdio.h>
 
 #include "dabbawal_merge.h"
+#include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/long_write.h"
+#include "engine/core/internal.h"
 #include "engine/merge/state.h"
 #include "replication/links/link_puller.h"
 #include "replication/links/link_source.h"
@@ -60,13 +63,14 @@ struct pipe {
   struct link_source *source;
   struct link_puller *puller;
   struct link_report report;
+  struct link_memory memory;
   bool answering;
 };
 
 static void disconnect(struct pipe *p) {
   link_puller_destroy(p->puller);
   link_source_destroy(p->source);
-  *p = (struct pipe){.from = p->from, .to = p->to, .report = p->report};
+  *p = (struct pipe){.from = p->from, .to = p->to, .report = p->report, .memory = p->memory};
   p->report.state = DW_LINK_CONNECTING;
 }
 
@@ -84,7 +88,7 @@ static int exchange(struct pipe *p) {
 
 /* Returns true. Reconnects after an error. */
 static bool turn(struct pipe *p) {
-  const struct link_puller_options o = {.engine = p->to, .name = "link", .report = &p->report};
+  const struct link_puller_options o = {.engine = p->to, .name = "link", .report = &p->report, .memory = &p->memory};
   uint64_t due_ns;
   if (!p->puller && link_puller_create(&o, &p->puller)) return true;
   if (!p->source) OK(link_source_create(p->from, NULL, NULL, &p->source));
@@ -176,6 +180,68 @@ START_TEST(a_record_that_is_on_its_way_is_not_merged_under_a_new_rule) {
   OK(dw_merge_set_rule(west, "n:", 2, "none", 0));
   catch_up(&p);
   ck_assert(holds(west, "n:1", "text"));
+  disconnect(&p);
+}
+END_TEST
+
+static atomic_bool has_lock, keeps_lock;
+
+static int hold_lock(void *key, struct write_view *v, dw_batch *out) {
+  struct value_head head;
+  struct buf value = {0};
+  (void)out;
+  int rc = keyspace_get(&(struct keyspace){.log = v}, NS_USER, (struct slice){key, strlen(key)}, &head, &value);
+  buf_free(&value);
+  for (has_lock = rc == DW_OK; rc == DW_OK && keeps_lock; poll(NULL, 0, 1)) rc = write_view_step(v);
+  return rc;
+}
+
+static int decide_lock(void *key, struct write_view *v, dw_batch *out) {
+  if (write_view_begin_short(v)) (void)write_view_expect_long(v);
+  return write_view_end_short(v) ? write_view_run_long(v, out, hold_lock, key) : DW_OK;
+}
+
+static void *lock_in_west(void *key) {
+  (void)conditional_write(west, NULL, NULL, &(struct conditional_write){decide_lock, key}, NULL);
+  return NULL;
+}
+
+static size_t lock_waiters(void) {
+  engine_lock(west);
+  const size_t count = west->writers.lock_waits.list.count;
+  engine_unlock(west);
+  return count;
+}
+
+/* Sets a key in the source, and waits until one more write of the link waits in the puller's cluster. */
+static void send_to_lock(struct pipe *p, const char *key) {
+  const size_t before = lock_waiters();
+  const uint64_t changes = p->report.changes;
+  set(p->from, key, "new");
+  AWAIT("the write to wait", turn(p) && p->report.changes > changes && lock_waiters() > before);
+}
+
+/* The old connection's write is logged, so the new one's first write is refused. Its second must be refused too. */
+START_TEST(a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one) {
+  struct pipe p = {.from = east, .to = west};
+  pthread_t locker;
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  set(east, "locked", "old");
+  catch_up(&p);
+  has_lock = false;
+  keeps_lock = true;
+  ck_assert_int_eq(pthread_create(&locker, NULL, lock_in_west, "locked"), 0);
+  AWAIT("the lock", has_lock);
+  send_to_lock(&p, "locked");
+  disconnect(&p);
+  send_to_lock(&p, "first");
+  send_to_lock(&p, "second");
+  keeps_lock = false;
+  pthread_join(locker, NULL);
+  AWAIT("the writes to end", !lock_waiters());
+  catch_up(&p);
+  ck_assert(holds(west, "locked", "new") && holds(west, "second", "new"));
+  ck_assert(holds(west, "first", "new"));
   disconnect(&p);
 }
 END_TEST
@@ -321,6 +387,7 @@ int main(void) {
   tcase_add_test(t, a_link_does_not_pass_a_snapshot_that_skipped_a_delete);
   tcase_add_test(t, a_rule_that_differs_holds_back_only_its_keys);
   tcase_add_test(t, a_record_that_is_on_its_way_is_not_merged_under_a_new_rule);
+  tcase_add_test(t, a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one);
   tcase_add_test(t, an_interrupted_snapshot_copies_only_the_rest);
   tcase_add_test(t, settings_are_checked_and_limited);
   tcase_add_test(t, a_lower_priority_gets_a_tenth_of_the_time);
