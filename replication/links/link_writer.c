@@ -249,7 +249,6 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   write_view_end_group_if_slow(v);
   if (rc == DW_OK &&
       write->partly) { /* the next connection gets the batch again, and its merged part then adds nothing */
-    write->batch.has_position = false;
     stored.generation = write_view_lsn(v);
     return link_place_put(out, w->name, &stored);
   }
@@ -363,5 +362,8 @@ int link_writer_take_result(struct link_writer *w, struct link_batch *out, struc
   batch_free(&write->batch);
   *out = write->batch;
   out->may_compare_again &= write->lacks_deletes;
+  /* The next batch already has the position after this one, and must not be reported as merged. */
+  if (write->rc == DW_OK && write->partly)
+    return dw_fail(DW_STALE, "the link connects again to get the rest of a large batch");
   return dw_fail_again(write->rc, &write->why);
 }

@@ -246,6 +246,34 @@ START_TEST(a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one)
 }
 END_TEST
 
+/* The conflict log gets the large values, so the write ends before the last commit. Other links of a mesh rely on the
+ * reported position. */
+START_TEST(a_batch_that_is_merged_in_part_does_not_count_as_merged) {
+  static char large[7u << 20];
+  const char *keys[] = {"a", "b", "c"};
+  struct pipe p = {.from = east, .to = west};
+  uint64_t due_ns;
+  OK(dw_merge_set_name(east, "east"));
+  OK(dw_merge_set_rule(east, "", 0, "prefer:east", 0));
+  OK(dw_merge_set_rule(west, "", 0, "prefer:east", 0));
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&p);
+  for (size_t i = 0; i < 3; i++) OK(dw_put(west, NULL, keys[i], 1, large, sizeof large, NULL));
+  const uint64_t before = p.report.changes;
+  for (size_t i = 0; i < 3; i++) set(east, keys[i], "preferred");
+  const dw_lsn lsn = set(east, "last", "value");
+  AWAIT("the changes", exchange(&p) == DW_OK && p.report.changes == before + 4);
+  /* At time 0, the puller does not check the stored place. */
+  AWAIT("the write to end", link_puller_step(p.puller, 0, &due_ns) == DW_STALE || p.report.merged_lsn >= lsn);
+  ck_assert(holds(west, "a", "preferred") && holds(west, "last", NULL));
+  ck_assert_uint_lt(p.report.merged_lsn, lsn);
+  disconnect(&p);
+  catch_up(&p);
+  ck_assert(holds(west, "last", "value"));
+  disconnect(&p);
+}
+END_TEST
+
 /* Does what garbage collection does. */
 static void drop_record(dw_engine *engine, const char *record_key, size_t n) {
   dw_batch *b = dw_batch_create();
@@ -388,6 +416,7 @@ int main(void) {
   tcase_add_test(t, a_rule_that_differs_holds_back_only_its_keys);
   tcase_add_test(t, a_record_that_is_on_its_way_is_not_merged_under_a_new_rule);
   tcase_add_test(t, a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one);
+  tcase_add_test(t, a_batch_that_is_merged_in_part_does_not_count_as_merged);
   tcase_add_test(t, an_interrupted_snapshot_copies_only_the_rest);
   tcase_add_test(t, settings_are_checked_and_limited);
   tcase_add_test(t, a_lower_priority_gets_a_tenth_of_the_time);
