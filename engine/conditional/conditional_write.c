@@ -215,6 +215,13 @@ static int settle_wait(const struct write_view *v, struct write_request *r, stru
   return error ? error : rc;
 }
 
+/* A router sends the write again after these refusals (router_may_retry), so its later writes must not be logged. A
+ * long write passes on the error of a staged part, which can be any of them. */
+static bool may_be_repeated(int rc) {
+  return rc == DW_READ_ONLY || rc == DW_FENCED || rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_STALE || rc == DW_TIMEOUT ||
+         rc == DW_CLOSED || rc == DW_IO;
+}
+
 static void decide_group(dw_engine *e, struct conditional_group *t) {
   struct conditional_writes *x = e->conditional_writes;
   struct request_list kept;
@@ -280,7 +287,7 @@ static void decide_group(dw_engine *e, struct conditional_group *t) {
       r->lock_holder = x->locks.awaited;
       request_list_push(&t->locked, r);
     } else if (rc || ends) {
-      if (rc == DW_NOT_ENOUGH_FOLLOWERS && !woken) request_stop_stream(r); /* a policy of its keys needs more */
+      if (!woken && may_be_repeated(rc)) request_stop_stream(r);
       answer_later(r, rc, v.repeats, v.unsettled ? lsn : 0);
       request_list_push(&t->decided, r);
     } else {

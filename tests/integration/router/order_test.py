@@ -116,6 +116,24 @@ def a_refused_write_is_not_repeated_out_of_order(processes):
     assert node.ask("GET", "k") == "later"
 
 
+@clock.controlled()
+def a_long_write_that_times_out_is_not_overtaken(processes):
+    """The copy is committed in parts, and the first part times out. The later write must wait for the router's retry."""
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s", "--peer-timeout=10m")
+    router = Router(processes, primary).start("--timeout=50s").await_followers(1)
+    primary.redis.hset("large", mapping={i: "v" * 10000 for i in range(300)})
+    primary.await_probe()
+    c = Raw(router).send("SET ready 1", "DW.MODE SYNC 1 TIMEOUT 500").expect("+OK", "+OK")
+    follower.freeze()
+    before = router.status()["retries"]
+    clock.time_out_once_logged(primary, c, "COPY large copy REPLACE", "HSET copy later 1", timeout_s=0.6)
+    await_("the refusal", lambda: router.status()["retries"] > before)
+    with clock.slowed():  # a part that timed out again would only start the copy anew
+        follower.thaw()
+        c.expect(":1", ":1")
+    assert primary.call("HGET", "copy", "later") == "1"
+
+
 def a_closed_client_stops_waiting_for_a_commit(processes):
     node, = new_cluster(processes, 1)
     router = Router(processes, node).start("--timeout=50s")
@@ -238,4 +256,5 @@ play(a_repeated_read_sees_no_later_write, a_closed_client_is_served_as_by_a_node
      a_closed_client_takes_nothing_after_an_outage, a_half_closed_client_gets_a_lost_reply,
      a_refused_write_is_not_repeated_out_of_order, a_closed_client_stops_waiting_for_a_commit,
      an_idle_client_gets_no_error, waiting_goes_on_at_a_new_primary, a_timeout_keeps_its_deadline,
-     a_long_pop_gets_new_tokens, a_reader_does_not_block_before_its_position_is_known)
+     a_long_pop_gets_new_tokens, a_reader_does_not_block_before_its_position_is_known,
+     a_long_write_that_times_out_is_not_overtaken)
