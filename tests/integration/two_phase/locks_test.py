@@ -3,6 +3,7 @@
 
 import pathlib
 import select
+import socket
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
@@ -84,6 +85,37 @@ def waiting_writes_continue_in_order(node):
     assert [events.reply()[1].split(":")[1] for _ in range(2)] == ["marker", "n"]
 
 
+def half_close(client):
+    """Returns once the node's kernel has the end of the stream."""
+    client.socket.shutdown(socket.SHUT_WR)
+    fin_wait1 = bytes([4])
+    await_("the acknowledgement", lambda: client.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != fin_wait1)
+    return client
+
+
+def a_closed_client_takes_nothing_after_a_lock(node):
+    """A pop of the whole long list moves to a worker, which alone does not count as waiting."""
+    r = node.start("--mode", "async", "--ack-timeout", "10m").redis
+    r.rpush("short", "a", "b")
+    r.rpush("long", *range(20000))
+    long_pop = "BLMPOP 0 1 long LEFT COUNT 20000"
+    txn = prepare(r, "LPOP short", "LPOP long")
+    clients = []
+    for pop in ("BLPOP short 0", long_pop, "BLPOP short 0.001"):
+        clients.append(send(node, "PING", pop))
+        assert clients[-1].reply() == "PONG"  # the node sends it after it has queued the pop
+    r.set("passed", 1)  # this write is behind the pops in the queue, so they have met the lock
+    *closed, stays = clients
+    for client in closed:
+        half_close(client)
+    r.execute_command("DW.ABORT", txn)
+    assert closed[0].reply() is None
+    assert closed[1].reply() is None
+    assert stays.reply() == ["short", "a"]
+    assert (r.llen("short"), r.llen("long")) == (1, 20000)
+    assert len(half_close(send(node, long_pop)).reply()[1]) == 20000
+
+
 def large_commands_that_wait_leave_workers_for_others(node):
     r = node.start("--mode", "async", "--ack-timeout", f"{2 * PATIENCE_S}s").redis
     value = "x" * (256 << 10)
@@ -95,4 +127,5 @@ def large_commands_that_wait_leave_workers_for_others(node):
     await_("the others to be written", lambda: r.strlen("k") == 8 * len(value))
 
 
-play(every_write_waits_and_then_fails, waiting_writes_continue_in_order, large_commands_that_wait_leave_workers_for_others)
+play(every_write_waits_and_then_fails, waiting_writes_continue_in_order, a_closed_client_takes_nothing_after_a_lock,
+     large_commands_that_wait_leave_workers_for_others)

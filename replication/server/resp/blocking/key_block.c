@@ -124,6 +124,7 @@ static void check_client(struct waiter *w) {
  * A delayed write counts as having waited. It still runs, because a repeat must get the reply that its token has. */
 int waiter_decide(struct waiter *w, struct write_view *view, dw_batch *out, write_decide_fn decide, void *arg) {
   const bool woken = w->wait.woken_by;
+  w->delayed |= write_view_has_waited(view);
   if (woken || w->delayed) check_client(w);
   w->found_nothing = woken && waiter_is_released(w);
   if (w->found_nothing) return DW_OK;

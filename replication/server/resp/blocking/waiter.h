@@ -11,7 +11,6 @@ struct waiter {
   /* Constant while the command runs */
   struct conn *c;
   bool writes, began_on_primary;
-  bool delayed; /* admission control has delayed this write, or one before it */
   uint64_t begun_ns;
   int fd;
   void (*ended)(struct conn *); /* set if the read waits for no keys; called when the command ends in any way */
@@ -32,6 +31,7 @@ struct waiter {
   struct block_request request; /* constant once `has_request` is set; `group` is not valid */
   atomic_bool has_request;
   bool found_nothing;
+  bool delayed; /* it has waited at a lock, or admission control has delayed it or a write before it */
   struct buf memo;
   struct login login; /* a write's copy of the connection's login */
   struct key_wait wait;
