@@ -95,6 +95,9 @@ def half_close(client):
 
 def a_closed_client_takes_nothing_after_a_lock(node):
     """A pop of the whole long list moves to a worker, which alone does not count as waiting."""
+    def await_workers():
+        await_("the workers to end", lambda: not r.info("stats")["dw_long_writes_running"])
+
     r = node.start("--mode", "async", "--ack-timeout", "10m").redis
     r.rpush("short", "a", "b")
     r.rpush("long", *range(20000))
@@ -105,6 +108,7 @@ def a_closed_client_takes_nothing_after_a_lock(node):
         clients.append(send(node, "PING", pop))
         assert clients[-1].reply() == "PONG"  # the node sends it after it has queued the pop
     r.set("passed", 1)  # this write is behind the pops in the queue, so they have met the lock
+    await_workers()  # the long pop meets it only on its worker
     *closed, stays = clients
     for client in closed:
         half_close(client)
@@ -113,6 +117,7 @@ def a_closed_client_takes_nothing_after_a_lock(node):
     assert closed[1].reply() is None
     assert stays.reply() == ["short", "a"]
     assert (r.llen("short"), r.llen("long")) == (1, 20000)
+    await_workers()  # a worker keeps its locks for a moment after the reply
     assert len(half_close(send(node, long_pop)).reply()[1]) == 20000
 
 
