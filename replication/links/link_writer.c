@@ -53,6 +53,11 @@ struct link_writer {
   bool source_lost_commits;       /* as in struct erasure_arrival */
   struct erasure_link *erasures;
 
+  /* The first write has found the place that this connection began with. Only decide uses it. If that place was
+   * outdated, the stored number may be from an earlier epoch, which last_sequence does not cover. */
+  bool has_begun;
+  uint64_t first_sequence; /* of that place; constant */
+
   uint64_t *last_sequence; /* as in the options */
   struct link_place place; /* after the newest write */
   struct link_batch next;
@@ -117,6 +122,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   w->holds_position = o->held != NULL;
   w->stores_no_position = o->stores_no_position;
   if (o->held) w->place.position = *o->held;
+  w->first_sequence = o->place.sequence;
   w->last_sequence = o->last_sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
   *out = w;
@@ -235,8 +241,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   int rc = link_place_get(v, w->name, &stored);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc || stored.generation != write->place.generation || stored.sequence != write->previous_sequence ||
-      write_view_epoch(v) != w->epoch)
+      (!w->has_begun && stored.sequence != w->first_sequence) || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
+  w->has_begun = true;
   if ((rc = merge_check_source(v, NULL, &w->source)) || (rc = merge_check_families(v, w->families))) return rc;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);

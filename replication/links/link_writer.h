@@ -36,8 +36,9 @@ struct link_writer_options {
   const dw_position *held;  /* if the source leaves out some keys, the position to store instead of later ones */
   bool stores_no_position;  /* likewise, if the link began with a snapshot */
   uint64_t epoch;           /* writes fail in any other epoch */
-  /* The highest sequence number that any connection of the link has given to a write. Borrowed; link_writer_submit
-   * raises it. A write of an earlier connection may still be logged, and must not pass for one of this connection. */
+  /* The highest sequence number that any connection of this process has given to the link's writes. Borrowed;
+   * link_writer_submit raises it. A write of an earlier connection may still be logged, and must not pass for one of
+   * this connection. */
   uint64_t *last_sequence;
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);

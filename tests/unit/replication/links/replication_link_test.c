@@ -246,6 +246,54 @@ START_TEST(a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one)
 }
 END_TEST
 
+static int decide_slowly(void *arg, struct write_view *v, dw_batch *out) {
+  (void)arg, (void)v, (void)out;
+  for (has_lock = true; keeps_lock;) poll(NULL, 0, 1);
+  return DW_OK;
+}
+
+static void *hold_log_in_west(void *arg) {
+  (void)conditional_write(west, NULL, NULL, &(struct conditional_write){decide_slowly, arg}, NULL);
+  return NULL;
+}
+
+/* Sets a key in the source, and starts the link's write of it. At time 0, the puller starts no other write. */
+static void start_write(struct pipe *p, const char *key, uint64_t changes) {
+  uint64_t due_ns;
+  set(p->from, key, "new");
+  AWAIT("the change", exchange(p) == DW_OK && p->report.changes == changes);
+  OK(link_puller_step(p->puller, 0, &due_ns));
+}
+
+/* After a restart, a link can read its place before the last write of the earlier process is applied. */
+START_TEST(a_write_from_before_a_restart_does_not_stand_in_for_a_refused_one) {
+  struct pipe before = {.from = east, .to = west}, after = before;
+  pthread_t holder;
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&before);
+  set(west, "applied", "with all earlier writes");
+  OK(link_source_create(east, NULL, NULL, &after.source));
+  OK(link_puller_create(
+      &(struct link_puller_options){.engine = west, .name = "link", .report = &after.report, .memory = &after.memory},
+      &after.puller));
+  start_write(&before, "earlier", before.report.changes + 1);
+  AWAIT("the earlier write", holds(west, "earlier", "new"));
+  disconnect(&before);
+  has_lock = false;
+  keeps_lock = true;
+  ck_assert_int_eq(pthread_create(&holder, NULL, hold_log_in_west, NULL), 0);
+  AWAIT("the log to be held", has_lock);
+  start_write(&after, "first", 2);
+  start_write(&after, "second", 3);
+  keeps_lock = false;
+  pthread_join(holder, NULL);
+  set(west, "applied", "with both writes of the link");
+  catch_up(&after);
+  ck_assert(holds(west, "first", "new") && holds(west, "second", "new"));
+  disconnect(&after);
+}
+END_TEST
+
 /* The conflict log gets the large values, so the write ends before the last commit. Other links of a mesh rely on the
  * reported position. */
 START_TEST(a_batch_that_is_merged_in_part_does_not_count_as_merged) {
@@ -416,6 +464,7 @@ int main(void) {
   tcase_add_test(t, a_rule_that_differs_holds_back_only_its_keys);
   tcase_add_test(t, a_record_that_is_on_its_way_is_not_merged_under_a_new_rule);
   tcase_add_test(t, a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one);
+  tcase_add_test(t, a_write_from_before_a_restart_does_not_stand_in_for_a_refused_one);
   tcase_add_test(t, a_batch_that_is_merged_in_part_does_not_count_as_merged);
   tcase_add_test(t, an_interrupted_snapshot_copies_only_the_rest);
   tcase_add_test(t, settings_are_checked_and_limited);
