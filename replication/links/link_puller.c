@@ -510,6 +510,8 @@ int link_puller_step(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
   if (p->waiting.len) *due_ns = now_ns + NEEDS_POLL_NS;
   while ((rc = link_writer_take_result(p->writer, &merged, &p->opt.memory->wanted)) == DW_OK) {
     p->opt.report->cannot_merge = false;
+    /* The next batch already has the position after this one, and must not be reported as merged. */
+    if (merged.is_partial) return dw_fail(DW_STALE, "the link connects again to get the rest of a large batch");
     if (merged.ends_snapshot && (p->opt.memory->compares_again = merged.may_compare_again))
       return dw_fail(DW_STALE, "the link connects again to compare what other links have merged during its snapshot");
     note_merged(p, &merged, now_ns);

@@ -299,6 +299,7 @@ int link_runner_start(dw_engine *e, const char *name, struct link_backlog *backl
   if (!r) return dw_fail_nomem(sizeof *r);
   r->e = e;
   r->backlog = backlog;
+  r->memory.last_sequence = backlog->last_sequence;
   snprintf(r->name, sizeof r->name, "%s", name);
   r->report = r->shown = (struct link_report){.state = DW_LINK_CONNECTING, .current_ns = env_mono_ns(engine_env(r->e))};
   pthread_mutex_init(&r->mu, NULL);
@@ -324,5 +325,6 @@ void link_runner_stop(struct link_runner *r) {
   atomic_store(&r->stopping, true);
   wake(r);
   pthread_join(r->thread, NULL);
+  r->backlog->last_sequence = greatest(r->backlog->last_sequence, r->memory.last_sequence);
   runner_free(r);
 }

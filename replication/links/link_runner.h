@@ -11,6 +11,9 @@
 struct link_backlog {
   atomic_uint behind[DW_LINK_LOW + 1]; /* the number of links of each priority that are behind */
   struct link_mesh mesh;
+  /* The highest of the runners that have stopped, whose writes may still be logged (link_writer.h). Only
+   * link_runner_start and link_runner_stop use it, on one thread. */
+  uint64_t last_sequence;
 };
 
 struct link_runner;

@@ -369,8 +369,6 @@ int link_writer_take_result(struct link_writer *w, struct link_batch *out, struc
   batch_free(&write->batch);
   *out = write->batch;
   out->may_compare_again &= write->lacks_deletes;
-  /* The next batch already has the position after this one, and must not be reported as merged. */
-  if (write->rc == DW_OK && write->partly)
-    return dw_fail(DW_STALE, "the link connects again to get the rest of a large batch");
+  out->is_partial = write->partly;
   return dw_fail_again(write->rc, &write->why);
 }

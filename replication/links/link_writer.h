@@ -18,6 +18,7 @@ struct link_batch {
   bool may_compare_again;
   bool awaits_record; /* it ends with the pieces of a copy, so it cannot be written yet */
   bool is_closed;     /* it takes no more entries */
+  bool is_partial;    /* in a result: the write had room for only a part of it, and has kept the old position */
   dw_position position;
   uint64_t current_ns; /* with this batch, the link has all that the source had at this time; 0 if that is unknown */
 };
@@ -57,8 +58,8 @@ bool link_writer_is_idle(const struct link_writer *); /* no write is in flight *
 /* Starts a write of the batch, and begins an empty one. Returns DW_WOULD_BLOCK if there is no room for it yet. */
 int link_writer_submit(struct link_writer *);
 /* Takes the result of the oldest write: DW_OK with its batch, which has no buffers, DW_WOULD_BLOCK if it has not
- * completed or there is none, DW_STALE if it has merged only a part, or the write's error. If the write has failed
- * because it needs the copy of a collection, the key of that record replaces the content of `wanted`. */
+ * completed or there is none, or the write's error. If the write has failed because it needs the copy of a collection,
+ * the key of that record replaces the content of `wanted`. */
 int link_writer_take_result(struct link_writer *, struct link_batch *, struct buf *wanted);
 
 #endif

@@ -231,7 +231,7 @@ START_TEST(a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one)
   has_lock = false;
   keeps_lock = true;
   ck_assert_int_eq(pthread_create(&locker, NULL, lock_in_west, "locked"), 0);
-  AWAIT("the lock", has_lock);
+  AWAIT("the lock", has_lock && lock_waiters()); /* the locking write waits there for its worker */
   send_to_lock(&p, "locked");
   disconnect(&p);
   send_to_lock(&p, "first");
