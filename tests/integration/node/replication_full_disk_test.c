@@ -12,8 +12,9 @@
 
 #include "dabbawal_collections.h"
 #include "engine/commit/batch_v2.h"
-#include "engine/core/engine.h"
+#include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/maintenance/disk_space.h"
 #include "engine/maintenance/forecast.h"
 #include "tests/preload/clock.h"
 #include "tests/support/await.h"
@@ -247,6 +248,17 @@ START_TEST(space_that_a_delete_has_borrowed_is_not_given_to_puts) {
 }
 END_TEST
 
+/* The file can also be smaller without a loan, for example after a state file was saved. The node reports no problem
+ * then, and the test must go on filling the disk. */
+static bool has_lent_reserve(const struct cluster_node *n) {
+  const uint64_t size = reserve_file_size(env_posix(), n->dir); /* a loan begins before the file shrinks */
+  engine_lock(n->e);
+  const bool lent = disk_space_deletes_only(n->e);
+  engine_unlock(n->e);
+  if (!lent && size < whole_reserve) whole_reserve = size;
+  return lent;
+}
+
 START_TEST(a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space) {
   if (!mounted) return;
   node_open(primary);
@@ -260,7 +272,7 @@ START_TEST(a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space) {
     AWAIT("the follower", has(follower, 0));
     await_same(primary, follower);
     /* Further puts could use up their half of the reserve before the next measurement. */
-    AWAIT("the report", !uses_reserve(follower) || dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL);
+    AWAIT("the report", !has_lent_reserve(follower) || dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL);
   }
   ck_assert_int_eq(put(1), DW_OK);
   ck_assert_int_eq(delete_keys(2, KEYS), DW_OK);
