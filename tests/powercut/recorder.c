@@ -41,6 +41,7 @@ static uint64_t syncs;
 static struct {
   uint64_t ino;     /* 0: not ours */
   bool each_synced; /* O_SYNC, O_DSYNC */
+  dev_t device;
 } fds[FDS];
 
 /* The next definition of a function; the cast by memcpy is what POSIX leaves us. */
@@ -177,8 +178,12 @@ static void put_text(uint32_t type, uint64_t ino, uint64_t value, const char *a,
   put(type, ino, 0, value, iov, b ? 2 : 1);
 }
 
+/* RocksDB closes some files with fclose, which does not call the close below. A socket or another file may then have
+ * the descriptor's number. */
 static uint64_t ino_of(int fd) {
-  return fd >= 0 && fd < FDS ? fds[fd].ino : 0;
+  struct stat st;
+  const uint64_t ino = fd >= 0 && fd < FDS ? fds[fd].ino : 0;
+  return ino && fstat(fd, &st) == 0 && st.st_ino == ino && st.st_dev == fds[fd].device ? ino : 0;
 }
 
 /* ---- opening --------------------------------------------------------------------------------------- */
@@ -188,6 +193,7 @@ static void opened(int fd, const char *path, int flags, bool was_there) {
   if (fd < 0) return;
   if (fd >= FDS || fstat(fd, &st)) abort();
   fds[fd].ino = st.st_ino;
+  fds[fd].device = st.st_dev;
   fds[fd].each_synced = (flags & O_DSYNC) != 0;
   if (!was_there) put_text(RECORD_CREATE, st.st_ino, 0, path, NULL);
   if (was_there && flags & O_TRUNC) put(RECORD_TRUNCATE, st.st_ino, 0, 0, NULL, 0);

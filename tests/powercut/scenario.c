@@ -198,12 +198,12 @@ void scenario_run(const char *dir, uint64_t seed, bool encrypted) {
   daemon_start(&primary);
   daemon_add_flag(&follower, "--primary=127.0.0.1:%d", primary.listen_port);
   connect_clients("ASYNC", NULL);
-  write_rounds(20, 400);
+  write_rounds(10, 1 << 30); /* less than a segment, so that the follower joins without a bootstrap */
   daemon_start(&follower);
   AWAIT("the follower", streaming());
   write_rounds(100, 200);
   bootstrap();
-  AWAIT("the follower", streaming()); /* the primary counts it again a moment after the bootstrap */
+  AWAIT("the follower", level()); /* INFO already counts it during the bootstrap, but sync writes do not */
   connect_clients("SYNC", "1");
   write_rounds(60, 200);
   restart_after_kill();
