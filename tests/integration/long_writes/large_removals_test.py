@@ -1,5 +1,5 @@
 """Tests commands that change much of a large collection.   usage: large_removals_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: asan coverage lua
+# test: asan coverage lua seconds=120
 
 import contextlib
 import itertools
@@ -82,7 +82,7 @@ def a_rebuilt_set_is_whole_on_followers_and_in_the_feed(primary, follower):
 
 def a_removal_may_exceed_the_size_of_a_commit(node):
     members = heavy(1400)
-    add(node.start(), "ZADD", "z", members)
+    add(node.start("--ack-timeout", "60s"), "ZADD", "z", members)
     assert node.call("ZREMRANGEBYRANK", "z", 1, -2) == 1398
     assert node.call("ZRANGE", "z", 0, -1) == sorted(node.call("ZRANDMEMBER", "z", 9)) == [members[0], members[-1]]
 

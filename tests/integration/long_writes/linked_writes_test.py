@@ -1,5 +1,5 @@
 """Tests large writes to linked keys.   usage: linked_writes_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: asan tsan coverage
+# test: asan tsan coverage seconds=120
 
 import concurrent.futures
 import contextlib

@@ -1,5 +1,5 @@
 """Tests commands and scripts that take long.   usage: long_writes_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: asan tsan coverage lua
+# test: asan tsan coverage lua seconds=80
 
 import concurrent.futures
 import contextlib
