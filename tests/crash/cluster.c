@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <time.h>
 
 #include "dabbawal.h"
@@ -58,6 +59,9 @@ void cluster_kill(struct crash_cluster *c, unsigned set) {
   struct daemon_proc *victims[NODES] = {NULL};
   for (int i = 0; i < NODES; i++) {
     if (!(set >> i & 1)) continue;
+    siginfo_t ended = {0};
+    if (c->node[i].pid > 0) waitid(P_PID, (id_t)c->node[i].pid, &ended, WEXITED | WNOHANG | WNOWAIT);
+    ck_assert_msg(!ended.si_pid, "node %d has ended by itself; see %s", i, c->node[i].log);
     atomic_fetch_add(&c->load.opened[i], 1);
     victims[i] = &c->node[i];
   }

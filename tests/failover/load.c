@@ -31,18 +31,21 @@ static atomic_ulong acks;
 static atomic_int watched = -1;
 static atomic_uint_fast64_t last_asked_there_us, first_elsewhere_us, last_us, gap_us;
 static atomic_uint_fast64_t watched_since_us;
+static pthread_mutex_t watch_mu = PTHREAD_MUTEX_INITIALIZER; /* keeps a time of one round out of the next round */
 
 static void acknowledged(const struct writer *w, uint64_t asked_us) {
   uint64_t now = now_us(), none = 0, before = atomic_exchange(&last_us, now);
   uint64_t gap = now > before ? now - before : 0, longest = atomic_load(&gap_us);
   while (gap > longest && !atomic_compare_exchange_weak(&gap_us, &longest, gap)) continue;
   atomic_fetch_add(&acks, 1);
+  pthread_mutex_lock(&watch_mu);
   if (w->at == atomic_load(&watched)) {
     uint64_t last = atomic_load(&last_asked_there_us);
     while (asked_us > last && !atomic_compare_exchange_weak(&last_asked_there_us, &last, asked_us)) continue;
   } else if (asked_us >= atomic_load(&watched_since_us)) { /* not a late reply of an earlier primary */
     atomic_compare_exchange_strong(&first_elsewhere_us, &none, now);
   }
+  pthread_mutex_unlock(&watch_mu);
 }
 
 /* The node that a refusal names, or the next one. */
@@ -111,10 +114,12 @@ void load_await_writes(void) {
 }
 
 void load_watch(int at) {
+  pthread_mutex_lock(&watch_mu);
   atomic_store(&watched_since_us, now_us());
   atomic_store(&last_asked_there_us, 0);
   atomic_store(&watched, at);
   load_forget_first();
+  pthread_mutex_unlock(&watch_mu);
 }
 void load_forget_first(void) {
   atomic_store(&first_elsewhere_us, 0);

@@ -77,6 +77,10 @@ void daemon_add_env(struct daemon_proc *d, const char *fmt, ...) {
   va_end(ap);
 }
 
+static bool is_preload(const char *variable) {
+  return strncmp(variable, "LD_PRELOAD=", strlen("LD_PRELOAD=")) == 0;
+}
+
 /* The daemon's own with ours behind it: the first of a name counts. Made before fork: the child of a process with
  * threads may not allocate. */
 static char **make_environment(struct daemon_proc *d) {
@@ -84,8 +88,13 @@ static char **make_environment(struct daemon_proc *d) {
   while (environ[n]) n++;
   char **env = calloc((size_t)(n + d->env_count + 1), sizeof *env);
   ck_assert_ptr_nonnull(env);
-  for (int i = 0; i < d->env_count; i++) env[i] = d->env[i];
-  memcpy(env + d->env_count, environ, (size_t)n * sizeof *env);
+  bool preloads = false; /* the daemon's LD_PRELOAD replaces ours, because the loader would take the last one */
+  for (int i = 0; i < d->env_count; i++) {
+    env[i] = d->env[i];
+    preloads |= is_preload(env[i]);
+  }
+  for (int i = 0, at = d->env_count; i < n; i++)
+    if (!preloads || !is_preload(environ[i])) env[at++] = environ[i];
   return env;
 }
 
