@@ -640,7 +640,8 @@ static int stream(struct link_source *s, size_t bytes, uint64_t now_ns, struct l
 
 /* ---- answering ------------------------------------------------------------------------------------- */
 
-/* Leaves m->type 0 if there is nothing to send. */
+/* Leaves m->type 0 if there is nothing to send. The permission is checked again at the end, because the puller may
+ * have lost it just before a commit that has now been read. */
 static int answer(struct link_source *s, size_t bytes, uint64_t now_ns, struct link_message *m) {
   int rc = check_puller(s);
   if (rc || (rc = note_puller_again(s, now_ns))) return rc;
@@ -648,7 +649,8 @@ static int answer(struct link_source *s, size_t bytes, uint64_t now_ns, struct l
   s->entries.len = 0;
   if (s->stage == WELCOMING) return welcome(s, now_ns, m);
   if (s->stage == COMPARING) return compare_range(s, m);
-  return s->stage == COPYING ? copy_range(s, bytes, m) : stream(s, bytes, now_ns, m);
+  rc = s->stage == COPYING ? copy_range(s, bytes, m) : stream(s, bytes, now_ns, m);
+  return rc || !m->entries.size ? rc : check_puller(s);
 }
 
 /* A puller sends its clock only once, and connects again if that jumps. */

@@ -8,8 +8,8 @@
 
 #define LINK_HEARTBEAT_NS 500000000ull /* a source that has a request to answer is never silent for longer */
 
-/* Decides whether a puller may have the keys with these prefixes. It is called before anything is sent, and again
- * before each message. Returns DW_OK, or an error whose message the puller gets. */
+/* Decides whether a puller may have the keys with these prefixes. It is called before each message is made, and again
+ * afterwards if the message has entries. Returns DW_OK, or an error whose message the puller gets. */
 typedef int (*link_admit_fn)(void *arg, const struct link_message *hello, const struct link_prefixes *);
 
 struct link_source;

@@ -60,6 +60,7 @@ static bool holds(dw_engine *engine, const char *key, const char *value) {
 
 struct pipe {
   dw_engine *from, *to;
+  link_admit_fn admit;
   struct link_source *source;
   struct link_puller *puller;
   struct link_report report;
@@ -70,7 +71,7 @@ struct pipe {
 static void disconnect(struct pipe *p) {
   link_puller_destroy(p->puller);
   link_source_destroy(p->source);
-  *p = (struct pipe){.from = p->from, .to = p->to, .report = p->report, .memory = p->memory};
+  *p = (struct pipe){.from = p->from, .to = p->to, .admit = p->admit, .report = p->report, .memory = p->memory};
   p->report.state = DW_LINK_CONNECTING;
 }
 
@@ -91,7 +92,7 @@ static bool turn(struct pipe *p) {
   const struct link_puller_options o = {.engine = p->to, .name = "link", .report = &p->report, .memory = &p->memory};
   uint64_t due_ns;
   if (!p->puller && link_puller_create(&o, &p->puller)) return true;
-  if (!p->source) OK(link_source_create(p->from, NULL, NULL, &p->source));
+  if (!p->source) OK(link_source_create(p->from, p->admit, NULL, &p->source));
   if (!exchange(p) && !link_puller_step(p->puller, now_ns, &due_ns)) return true;
   ck_assert_msg(p->report.state != DW_LINK_STOPPED, "%s", dw_last_error());
   disconnect(p);
@@ -322,6 +323,31 @@ START_TEST(a_batch_that_is_merged_in_part_does_not_count_as_merged) {
 }
 END_TEST
 
+static enum { PERMITTED, REVOKED_AFTER_CHECK, REVOKED } permission = PERMITTED;
+
+static int check_permission(void *arg, const struct link_message *hello, const struct link_prefixes *prefixes) {
+  (void)arg, (void)hello, (void)prefixes;
+  if (permission == REVOKED) return dw_fail(DW_INVALID, "the permission was revoked");
+  if (permission == REVOKED_AFTER_CHECK) {
+    permission = REVOKED;
+    set(east, "secret", "value");
+  }
+  return DW_OK;
+}
+
+START_TEST(a_commit_right_after_the_loss_of_the_permission_is_not_sent) {
+  struct pipe p = {.from = east, .to = west, .admit = check_permission};
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&p);
+  const uint64_t changes = p.report.changes;
+  permission = REVOKED_AFTER_CHECK;
+  AWAIT("the refusal", exchange(&p) != DW_OK);
+  ck_assert_int_eq(p.report.state, DW_LINK_STOPPED);
+  ck_assert_uint_eq(p.report.changes, changes);
+  disconnect(&p);
+}
+END_TEST
+
 /* Does what garbage collection does. */
 static void drop_record(dw_engine *engine, const char *record_key, size_t n) {
   dw_batch *b = dw_batch_create();
@@ -466,6 +492,7 @@ int main(void) {
   tcase_add_test(t, a_write_of_an_earlier_connection_does_not_stand_in_for_a_refused_one);
   tcase_add_test(t, a_write_from_before_a_restart_does_not_stand_in_for_a_refused_one);
   tcase_add_test(t, a_batch_that_is_merged_in_part_does_not_count_as_merged);
+  tcase_add_test(t, a_commit_right_after_the_loss_of_the_permission_is_not_sent);
   tcase_add_test(t, an_interrupted_snapshot_copies_only_the_rest);
   tcase_add_test(t, settings_are_checked_and_limited);
   tcase_add_test(t, a_lower_priority_gets_a_tenth_of_the_time);
