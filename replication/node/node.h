@@ -329,6 +329,7 @@ struct node {
 
   pthread_mutex_t report_mu;
   struct node_report report;          /* report_mu */
+  atomic_uint forgotten_count;        /* how many nodes dw_forget has removed; changed only under report_mu */
   struct members members_report; /* report_mu; a copy of members */
   struct served_nodes served;    /* report_mu */
   struct served_nodes refused;   /* report_mu; by a residency rule, and not admitted since */

@@ -163,14 +163,16 @@ uint64_t report_pump(struct node *n, uint64_t now_ns, bool tick) {
   r.catch_up_sent_bytes = n->catch_up.limit.charged_bytes;
   r.catch_up_limited = n->catch_up.limit.debtor_count;
   if (now_ns >= n->note_ns) report_note_followers(n);
+  const unsigned forgotten_count = n->forgotten_count;
   n->expected_count = engine_known_expected(n->e, n->expected, EXPECTED_MAX);
   fill_followers(n, &r);
   if (n->follow) follow_report(n, &r);
   if (n->role == DW_FOLLOWER) memcpy(r.primary, n->primary, sizeof r.primary);
   pthread_mutex_lock(&n->report_mu);
-  copy_report(&n->report, &r);
+  const bool is_outdated = forgotten_count != n->forgotten_count; /* it may list a node that has just been forgotten */
+  if (!is_outdated) copy_report(&n->report, &r);
   pthread_mutex_unlock(&n->report_mu);
-  return UINT64_MAX;
+  return is_outdated ? report_pump(n, now_ns, true) : UINT64_MAX;
 }
 
 void report_status(void *ctx, dw_status *s) {
@@ -279,6 +281,7 @@ int dw_forget(dw_engine *e, uint64_t node_id) {
   rc = engine_known_forget(e, node_id);
   if (rc) return was_bound ? DW_OK : rc;
   pthread_mutex_lock(&n->report_mu); /* now, not only with the next snapshot */
+  n->forgotten_count++;
   uint32_t i = 0;
   while (i < r->follower_count && r->followers[i].node_id != node_id) i++;
   if (i < r->follower_count)
