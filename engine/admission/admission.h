@@ -39,6 +39,9 @@ struct write_stream {
   /* For a client that repeats refused writes, which must not be overtaken. Set it before the first write. */
   bool stops_at_refusal;
   _Atomic bool stopped; /* no further write is logged; the log leader also uses it without the mutex */
+  /* The engine sets this when one of the writes waits for a lock or for a free worker. The stream's owner may read, set
+   * and clear it without the mutex. */
+  _Atomic bool was_delayed;
 };
 
 /* It starts zeroed. */

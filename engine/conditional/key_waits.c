@@ -3,9 +3,7 @@
 
 #include <stdlib.h>
 
-#include "engine/conditional/conditional_write_state.h"
 #include "engine/conditional/key_waits_internal.h"
-#include "engine/conditional/lock_waits.h"
 #include "engine/conditional/wait_table.h"
 
 static int decide_nothing(void *arg, struct write_view *v, dw_batch *out) {
@@ -54,10 +52,6 @@ int key_waits_decided(dw_engine *e, struct key_wait *w, bool woken, enum wait_ou
   r->decide = decide_nothing;
   r->fn = ignore_result;
   return DW_OK;
-}
-
-bool write_view_has_waited(const struct write_view *v) {
-  return lock_waits_has_waited(v->request) && long_wait_of(&v->request->lock_holder) != LONG_WAIT_FOR_OWN_WORKER;
 }
 
 bool key_wait_cancel_write(dw_engine *e, struct key_wait *w) {

@@ -50,9 +50,6 @@ struct key_wait {
 /* For the decide function of an asynchronous write without operations of its own. If the function returns DW_OK, the
  * write waits instead of completing. What `out` holds is logged, but wakes no write, and its result is not reported. */
 void write_view_wait(struct write_view *, struct key_wait *);
-/* For a decide function in the log leader. Returns true if the write has last waited for another one, for example at a
- * lock (lock_waits.h). A wait for its own worker does not count, and hides any earlier wait. */
-bool write_view_has_waited(const struct write_view *);
 /* Ends a write's waiting. Returns true if it was waiting, in which case its callback is never called. Otherwise it is
  * in progress, and completes even if it calls write_view_wait. Call it at most once for a write. */
 bool key_wait_cancel_write(dw_engine *, struct key_wait *);

@@ -137,6 +137,7 @@ void lock_waits_update(dw_engine *e, struct request_list *locked, struct request
     }
     used = with(used, r);
     if (r->admitted_cost) admission_leave(e, r); /* its wait is no sign of overload */
+    if (r->stream && long_wait_of(&r->lock_holder) != LONG_WAIT_FOR_OWN_WORKER) r->stream->was_delayed = true;
     r->state = REQUEST_LOCKED;
     add(w, r);
   }

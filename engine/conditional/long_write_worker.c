@@ -51,7 +51,8 @@ static int try_lock(struct conditional_writes *x, struct long_write *w, struct k
   return DW_OK;
 }
 
-/* Waits a moment, unless *lsn is applied. Lowers *lsn if its append has failed. *until_ns is 0 in the first call. */
+/* Waits a moment, unless *lsn is applied. Lowers *lsn if its append has failed. `lsn` is NULL during a wait for a lock.
+ * *until_ns is 0 in the first call. */
 static int await_progress(struct write_view *v, dw_lsn *lsn, uint64_t *until_ns, const char *what) {
   dw_engine *e = v->e;
   const uint64_t now_ns = engine_now_ns(e);
@@ -59,6 +60,7 @@ static int await_progress(struct write_view *v, dw_lsn *lsn, uint64_t *until_ns,
   if (now_ns > *until_ns) return dw_fail(DW_TIMEOUT, "nothing was written: timed out waiting for %s", what);
   engine_lock(e);
   if (lsn && !e->writers.log_busy) *lsn = least(*lsn, e->gate.written);
+  if (!lsn && v->worker->request && v->worker->request->stream) v->worker->request->stream->was_delayed = true;
   if (!lsn || e->applied.lsn < *lsn) pipeline_wait_moved(e, now_ns + POLL_NS);
   engine_unlock(e);
   return write_view_step(v);

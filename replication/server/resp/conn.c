@@ -457,6 +457,9 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
   if (n > 0 && c->tls) n = conn_tls_decrypt(c, b->base, (size_t)n);
   if (n > 0) c->input.buf.len += (size_t)n;
   c->input.since_strong += c->input.buf.len - before;
+  if (c->write_stream.was_delayed && c->input.buf.len > before && before == c->input.used && !c->queue.count &&
+      c->blocking.reason == BLOCK_NONE)
+    c->write_stream.was_delayed = false; /* a new pipeline begins */
   if (!c->heard && n > 0 && accept_reject_tls(c)) c->input.used = c->input.buf.len;
   if (n == UV_ENOBUFS && c->blocking.reason == BLOCK_NONE && !c->input.parsed && c->input.parser.expect > 0) {
     refuse_command(

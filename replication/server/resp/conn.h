@@ -126,7 +126,6 @@ struct conn_blocking {
   struct paced_writer paced;          /* BLOCK_PACING */
   uint64_t delayed_since_ns;          /* since when overload has admitted no write of the current input, or 0 */
   bool admitted;                      /* admission control has accepted the next write */
-  bool was_delayed;                   /* admission control has delayed a write since the last blocking one */
   struct waiter *waiter;              /* the blocking command in progress (blocking/blocking.h), or NULL */
   atomic_int wait_state;              /* its enum wait_state; any thread */
 };

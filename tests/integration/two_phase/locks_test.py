@@ -100,14 +100,15 @@ def a_closed_client_takes_nothing_after_a_lock(node):
 
     r = node.start("--mode", "async", "--ack-timeout", "10m").redis
     r.rpush("short", "a", "b")
+    r.rpush("free", "a")
     r.rpush("long", *range(20000))
     long_pop = "BLMPOP 0 1 long LEFT COUNT 20000"
     txn = prepare(r, "LPOP short", "LPOP long")
     clients = []
-    for pop in ("BLPOP short 0", long_pop, "BLPOP short 0.001"):
-        clients.append(send(node, "PING", pop))
-        assert clients[-1].reply() == "PONG"  # the node sends it after it has queued the pop
-    r.set("passed", 1)  # this write is behind the pops in the queue, so they have met the lock
+    for commands in (["BLPOP short 0"], [long_pop], ["LSET short -1 b", "BLPOP free 0"], ["BLPOP short 0.001"]):
+        clients.append(send(node, "PING", *commands))
+        assert clients[-1].reply() == "PONG"  # the node sends it after it has queued the next command
+    r.set("passed", 1)  # this write is behind those commands in the queue, so they have met the lock
     await_workers()  # the long pop meets it only on its worker
     *closed, stays = clients
     for client in closed:
@@ -115,10 +116,11 @@ def a_closed_client_takes_nothing_after_a_lock(node):
     r.execute_command("DW.ABORT", txn)
     assert closed[0].reply() is None
     assert closed[1].reply() is None
+    assert [closed[2].reply(), closed[2].reply()] == ["OK", None]
     assert stays.reply() == ["short", "a"]
-    assert (r.llen("short"), r.llen("long")) == (1, 20000)
+    assert (r.llen("short"), r.llen("long"), r.llen("free")) == (1, 20000, 1)
     await_workers()  # a worker keeps its locks for a moment after the reply
-    assert len(half_close(send(node, long_pop)).reply()[1]) == 20000
+    assert len(half_close(stays.send(long_pop)).reply()[1]) == 20000  # the wait of its earlier pipeline no longer counts
 
 
 def large_commands_that_wait_leave_workers_for_others(node):

@@ -98,8 +98,6 @@ enum handled run_blocking_write(struct conn *c, const struct cmd *cmd) {
     job_free(j);
     return out_of_memory(c);
   }
-  c->blocking.waiter->delayed = c->blocking.was_delayed;
-  c->blocking.was_delayed = false;
   write_job(c, j, cmd, cmd_bytes(cmd));
   if (c->queue.count) set_block(c, BLOCK_WRITES);
   return HANDLED;
@@ -121,11 +119,11 @@ static void check_client(struct waiter *w) {
 }
 
 /* A write that has waited takes elements only if it leaves WAIT_BLOCKED before anybody releases it.
- * A delayed write counts as having waited. It still runs, because a repeat must get the reply that its token has. */
+ * It also counts as having waited if a lock, a lack of workers or admission control has delayed it or an earlier write
+ * of its pipeline. It then still runs, because a repeat must get the reply that its token has. */
 int waiter_decide(struct waiter *w, struct write_view *view, dw_batch *out, write_decide_fn decide, void *arg) {
-  const bool woken = w->wait.woken_by;
-  w->delayed |= write_view_has_waited(view);
-  if (woken || w->delayed) check_client(w);
+  const bool woken = w->wait.woken_by, delayed = w->c->write_stream.was_delayed;
+  if (woken || delayed) check_client(w);
   w->found_nothing = woken && waiter_is_released(w);
   if (w->found_nothing) return DW_OK;
   write_view_read_from_group(view);
@@ -135,7 +133,7 @@ int waiter_decide(struct waiter *w, struct write_view *view, dw_batch *out, writ
     write_view_wait(view, &w->wait);
     if (waiter_change_state(w, WAIT_RUNNING, WAIT_BLOCKED)) waiter_notify(w);
   } else if (!waiter_change_state(w, WAIT_BLOCKED, WAIT_RUNNING) && waiter_is_released(w) &&
-             (woken || (w->delayed && dw_batch_count(out)))) {
+             (woken || (delayed && dw_batch_count(out)))) {
     dw_batch_clear(out);
     buf_free(&w->write->job->news);
     w->found_nothing = true;

@@ -31,7 +31,6 @@ struct waiter {
   struct block_request request; /* constant once `has_request` is set; `group` is not valid */
   atomic_bool has_request;
   bool found_nothing;
-  bool delayed; /* it has waited at a lock, or admission control has delayed it or a write before it */
   struct buf memo;
   struct login login; /* a write's copy of the connection's login */
   struct key_wait wait;

@@ -42,7 +42,7 @@ bool admission_has_capacity(const struct resp_server *s) {
 }
 
 static bool delay(struct conn *c) {
-  c->blocking.was_delayed = true;
+  c->write_stream.was_delayed = true;
   poll_begin(c, BLOCK_PACING);
   return true;
 }
@@ -139,7 +139,7 @@ bool admission_request_capacity(struct conn *c) {
       (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
     return true;
   set_block(c, BLOCK_ADMISSION);
-  c->blocking.was_delayed = true;
+  c->write_stream.was_delayed = true;
   c->blocking.line_prev = line->tail;
   c->blocking.line_next = NULL;
   *(line->tail ? &line->tail->blocking.line_next : &line->head) = c;
