@@ -298,13 +298,21 @@ static void release_log(dw_engine *e, struct retention_in *log) {
   log->erased = atomic_load(&erasures_of(e)->trim_lsn);
 }
 
+/* The delete of a field or member names it, and a purge keeps the log that follows the cleaning. */
+static int check_scan(struct write_view *v, dw_lsn scanned_lsn) {
+  struct erasure_summary s;
+  const int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
+  return rc || s.cleaned_lsn <= scanned_lsn ? rc : dw_fail(DW_CONFLICT, "an erasure has overtaken the scan");
+}
+
 const struct engine_module erasures_module = {.state_bytes = sizeof(struct erasures),
                                               .init = init,
                                               .start = start,
                                               .stop = stop,
                                               .destroy = destroy,
                                               .maintain = wake,
-                                              .retain_log = release_log};
+                                              .retain_log = release_log,
+                                              .check_scan = check_scan};
 
 /* ---- after a restore ------------------------------------------------------------------------------- */
 

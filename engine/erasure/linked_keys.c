@@ -428,6 +428,8 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
   struct loaded l;
   const int rc = load(c, v, record_key, &l);
   if (rc || !l.m->stored.len) return rc;
+  if (!merge_is_linked(&l.m->state, l.key.key) && merge_rows_match(&l.m->state.settings, ROW_UNLINKED, l.key.key))
+    return cleanup_decide_delete(c, v, out, record_key); /* the upkeep may get to it only after the purge */
   if (c->restoring && !l.erasure->remote) {
     const enum later_part part = later_writes_find(c->later, database_ns(l.key.database), l.key.key);
     return part != LATER_NOTHING && !merge_can_drop(&l.m->record, &l.rule) ? DW_OK : drop_record(&l, out);

@@ -154,8 +154,9 @@ int sweep_orphans_decide(void *sweep, struct write_view *v, dw_batch *out) {
   const struct sweep *s = sweep;
   const dw_batch *deletes = &s->orphans.deletes;
   if (write_view_epoch(v) != s->epoch) return dw_fail(DW_CONFLICT, "the epoch has changed since the scan");
-  const int rc = buf_append(&out->body, deletes->body.data, deletes->body.len);
-  if (rc) return rc;
+  int rc = DW_OK;
+  EACH_MODULE(m) if (rc == DW_OK && m->check_scan) rc = m->check_scan(v, s->point.lsn);
+  if (rc || (rc = buf_append(&out->body, deletes->body.data, deletes->body.len))) return rc;
   out->ops = deletes->ops;
   write_view_skip_tracking(v);
   return batch_extend(out, EXT_SWEPT, NULL, 0);

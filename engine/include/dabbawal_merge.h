@@ -125,7 +125,8 @@ DW_API int dw_conflicts_list(dw_engine *, uint64_t from_id, size_t limit, dw_con
 /* Calls `fn` for one conflict. Errors: DW_NOT_FOUND. */
 DW_API int dw_conflict_get(dw_engine *, uint64_t id, dw_conflict_fn fn, void *arg);
 /* Writes the losing value again, as an ordinary write without an expiry time if that has passed. The options and `lsn`
- * may be NULL. Errors: DW_NOT_FOUND, DW_NOT_HOME, DW_INVALID for a description. */
+ * may be NULL. Errors: DW_NOT_FOUND, DW_NOT_HOME, DW_INVALID for a description, and DW_CONFLICT if a failover or
+ * many erasures happen during the call. */
 DW_API int dw_conflict_restore(dw_engine *, const dw_write_options *, uint64_t id, dw_lsn *lsn);
 
 /* ---- the `bounded` rule ---- */

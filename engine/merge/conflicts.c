@@ -12,7 +12,9 @@
 #include "engine/collections/zset.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/erasure/erasure.h"
 #include "engine/erasure/interface/filter.h"
+#include "engine/erasure/recent.h"
 #include "engine/expiry/ttl.h"
 #include "engine/merge/rules/sums.h"
 #include "engine/merge/state.h"
@@ -238,6 +240,7 @@ struct restore {
   const dw_write_options *options;
   const dw_conflict *conflict;
   dw_lsn *lsn;
+  dw_point erasure_mark; /* from before the conflict was read */
 };
 
 /* This is a client's write, so an expired collection does not exist for it. */
@@ -253,7 +256,14 @@ static int restore_field(struct write_view *v, dw_batch *out, const struct merge
 }
 
 static int decide_restore(void *arg, struct write_view *v, dw_batch *out) {
-  const dw_conflict *c = ((const struct restore *)arg)->conflict;
+  const struct restore *r = arg;
+  const dw_conflict *c = r->conflict;
+  enum recent_verdict verdict;
+  const int rc = recent_erasures_check(v, r->erasure_mark, slice_of_bytes(c->key), &verdict);
+  if (rc) return rc;
+  if (verdict == ERASED_SINCE) return dw_fail(DW_NOT_FOUND, "the conflict %llu was erased", (unsigned long long)c->id);
+  if (verdict == MARK_TOO_OLD)
+    return dw_fail(DW_CONFLICT, "nothing was written, because an erasure may have covered the key; try again");
   const struct merge_key k = {c->database, slice_of_bytes(c->key), slice_of_bytes(c->field), c->has_field != 0};
   const struct merge_visible value = {.exists = true,
                                       .value = c->value.data,
@@ -277,7 +287,9 @@ int dw_conflict_restore(dw_engine *e, const dw_write_options *options, uint64_t 
   if (lsn) *lsn = 0;
   if (!e) return dw_fail_null("dw_conflict_restore", "the engine");
   const unsigned call = engine_call_begin(e);
-  const int rc = list(e, id, 1, true, restore, &(struct restore){e, options, NULL, lsn});
+  struct restore r = {.engine = e, .options = options, .lsn = lsn};
+  int rc = engine_ours(e) ? DW_INVALID : erasures_mark(e, &r.erasure_mark);
+  if (rc == DW_OK) rc = list(e, id, 1, true, restore, &r);
   engine_call_end(e, call);
   return rc;
 }

@@ -15,6 +15,7 @@ struct retention_in;
 struct sweep_record;
 struct system_record;
 struct wal_block;
+struct write_view;
 
 /* Every member may be zero. The engine calls a hook without mu, unless its comment says otherwise. */
 struct engine_module {
@@ -45,6 +46,9 @@ struct engine_module {
   uint64_t (*sweep)(dw_engine *, uint64_t epoch);
   bool (*pins_key)(dw_engine *, const void *key, size_t klen);
   bool (*holds_expiry)(dw_engine *, const struct sweep_record *, uint64_t now_ms);
+  /* For the sweep's decide function, if it logs data that it has read at `scanned_lsn` without reading it again. After
+   * an error, the sweep logs nothing and repeats the scan. */
+  int (*check_scan)(struct write_view *, dw_lsn scanned_lsn);
 
   void (*status)(dw_engine *, dw_status *, size_t size); /* fills its members, as far as they lie within `size` bytes */
 };

@@ -302,6 +302,44 @@ START_TEST(a_losing_value_is_logged_and_can_be_restored) {
 }
 END_TEST
 
+static atomic_bool holds_log;
+
+static bool has_queued_write(dw_engine *engine) {
+  engine_lock(engine);
+  const bool queued = engine->writers.queue.head;
+  engine_unlock(engine);
+  return queued;
+}
+
+static int decide_erasure_before_next_write(void *arg, struct write_view *v, dw_batch *out) {
+  struct erasure r = {.id = {{1}}, .stage = ERASURE_DELETED, .requested_ms = write_view_now_ms(v)};
+  (void)arg;
+  if (!atomic_exchange(&holds_log, true)) AWAIT("the next write", has_queued_write(engines[B]));
+  OK(erasure_set_name(&r, TEXT("xp"), false));
+  return erasure_put(v, out, &r, false);
+}
+
+static void *record_erasure(void *arg) {
+  write_with(B, decide_erasure_before_next_write, arg);
+  return NULL;
+}
+
+/* If a background write ends the wait early, the restore already finds the conflict erased. */
+START_TEST(a_conflict_is_not_restored_if_an_erasure_overtakes_the_call) {
+  pthread_t eraser;
+  OK(set(A, "xp", "first"));
+  OK(set(B, "xp", "second"));
+  exchange();
+  OK(dw_erase(engines[B], NULL, TEXT("other"), 0, NULL));
+  ck_assert_int_eq(pthread_create(&eraser, NULL, record_erasure, NULL), 0);
+  AWAIT("the log to be held", holds_log);
+  const int rc = dw_conflict_restore(engines[B], NULL, 1, NULL);
+  pthread_join(eraser, NULL);
+  ck_assert_int_eq(rc, DW_NOT_FOUND);
+  ck_assert_str_ne(value(B, "xp"), "second");
+}
+END_TEST
+
 START_TEST(the_conflict_log_is_bounded) {
   for (int i = A; i <= B; i++) {
     dw_batch *b = dw_batch_create();
@@ -1498,6 +1536,7 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, an_overwrite_is_no_conflict_and_idle_clusters_stop_writing);
   tcase_add_test(t, a_losing_value_is_logged_and_can_be_restored);
+  tcase_add_test(t, a_conflict_is_not_restored_if_an_erasure_overtakes_the_call);
   tcase_add_test(t, the_conflict_log_is_bounded);
   tcase_add_test(t, counters_add_up_across_restarts_and_a_reset_keeps_unseen_steps);
   tcase_add_test(t, a_commit_may_have_any_number_of_increments);
