@@ -64,8 +64,6 @@ bool erasures_in_progress(dw_engine *);
 int erasures_list_open(dw_engine *, dw_erasure *out, size_t cap, size_t *count, uint64_t *total, uint64_t *oldest_ms);
 /* Returns when the newest erasure was recorded in this cluster, in ms since the Unix epoch, or 0. */
 uint64_t erasures_last_ms(dw_engine *);
-/* Gets a mark for recent_erasures_check. A filter that is created afterwards knows all erasures before the mark. */
-int erasures_mark(dw_engine *, dw_point *mark);
 
 /* Visits, once each, the other clusters that may have had an erasure's keys and have not confirmed their purge. Without
  * an id, it checks all erasures. */

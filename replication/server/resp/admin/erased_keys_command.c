@@ -5,7 +5,7 @@
 
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/interface/filter.h"
-#include "engine/erasure/recent.h"
+#include "engine/erasure/interface/mark.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/writes/format_upgrade.h"
