@@ -298,11 +298,12 @@ static void release_log(dw_engine *e, struct retention_in *log) {
   log->erased = atomic_load(&erasures_of(e)->trim_lsn);
 }
 
-/* The delete of a field or member names it, and a purge keeps the log that follows the cleaning. */
+/* The delete of a field or member contains its name. An erasure removes the log only up to its own last delete, so an
+ * erased name that is logged after that point would stay in the log. */
 static int check_scan(struct write_view *v, dw_lsn scanned_lsn) {
   struct erasure_summary s;
   const int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
-  return rc || s.cleaned_lsn <= scanned_lsn ? rc : dw_fail(DW_CONFLICT, "an erasure has overtaken the scan");
+  return rc || s.cleaned_lsn <= scanned_lsn ? rc : dw_fail(DW_CONFLICT, "an erasure has deleted data since the scan");
 }
 
 const struct engine_module erasures_module = {.state_bytes = sizeof(struct erasures),

@@ -192,16 +192,17 @@ static bool is_unlinking(const struct merge_upkeep *u) {
 }
 
 /* The delete names the key, so it is not logged if an erasure has removed the record since the scan. */
-static int delete_unlinked(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
-  const int rc = merge_key_load(m, v, k);
-  return rc || !m->stored.len ? rc : batch_delete_in(out, NS_MERGE_STATE, m->record_key.data, m->record_key.len);
+static int delete_unlinked(struct merge *m, struct write_view *v, dw_batch *out, struct slice key) {
+  const int rc = keyspace_get(&(struct keyspace){.log = v}, NS_MERGE_STATE, key, &(struct value_head){0}, &m->stored);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  return batch_delete_in(out, NS_MERGE_STATE, key.data, key.n);
 }
 
 static int adopt(struct merge *m, struct write_view *v, dw_batch *out, struct slice key) {
   struct merge_upkeep *u = m->upkeep;
   struct merge_key k = {.key = key};
   if (is_unlinking(u) && !merge_key_parse(key, &k)) return DW_OK;
-  if (!merge_is_linked(&m->state, k.key)) return is_unlinking(u) ? delete_unlinked(m, v, out, &k) : DW_OK;
+  if (!merge_is_linked(&m->state, k.key)) return is_unlinking(u) ? delete_unlinked(m, v, out, key) : DW_OK;
   if (is_unlinking(u)) return DW_OK;
   u->unfinished = key;
   u->next_slots = u->from_slots && slice_equal(key, buf_slice(&u->from)) ? u->from_slots : UINT64_MAX;

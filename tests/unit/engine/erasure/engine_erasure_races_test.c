@@ -3,6 +3,7 @@
 #include "dabbawal_collections.h"
 #include "dabbawal_erasure.h"
 #include "dabbawal_merge.h"
+#include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/erasure/internal.h"
@@ -112,17 +113,40 @@ static int decide_link(void *arg, struct write_view *v, dw_batch *out) {
   return merge_link_prefixes(v, out, (struct merge_prefixes){&prefix, 1}, 0);
 }
 
-START_TEST(the_record_of_an_unlinked_counter_does_not_wait_for_the_upkeep) {
+static void link_a_counter(void) {
   open_engine();
   OK(dw_merge_set_name(e, "east"));
   OK(dw_merge_set_rule(e, "c", 1, "counter", 0));
   OK(write_with(decide_link, NULL));
   for (int i = 0; i < 10; i++) pass(500);
   OK(dw_add(e, NULL, "card", 4, 5, NULL, NULL, NULL));
-  struct merge_unlinking unlinking = {.prefix = {"c", 1}};
-  OK(write_with(merge_decide_unlink, &unlinking));
+}
+
+START_TEST(the_record_of_an_unlinked_counter_does_not_wait_for_the_upkeep) {
+  link_a_counter();
+  OK(write_with(merge_decide_unlink, &(struct merge_unlinking){.prefix = {"c", 1}}));
   ck_assert_uint_eq(stored(NS_MERGE_STATE), 1);
   erase_and_clean("card");
+  ck_assert_uint_eq(stored(NS_MERGE_STATE), 0);
+}
+END_TEST
+
+static int decide_damage(void *arg, struct write_view *v, dw_batch *out) {
+  struct buf key = {0};
+  (void)arg, (void)v;
+  OK(merge_record_key(&(struct merge_key){.key = {(const uint8_t *)"card", 4}}, &key));
+  OK(batch_put_in(out, NS_MERGE_STATE, key.data, key.len, "\xff", 1));
+  buf_free(&key);
+  return DW_OK;
+}
+
+/* The upkeep looks for the record again before it logs the delete. That must not depend on the record's content. */
+START_TEST(the_upkeep_deletes_an_unlinked_record_that_it_cannot_decode) {
+  link_a_counter();
+  OK(write_with(merge_decide_unlink, &(struct merge_unlinking){.prefix = {"c", 1}}));
+  OK(write_with(decide_damage, NULL));
+  ck_assert_uint_eq(stored(NS_MERGE_STATE), 1);
+  for (int i = 0; i < 10; i++) pass(500);
   ck_assert_uint_eq(stored(NS_MERGE_STATE), 0);
 }
 END_TEST
@@ -134,6 +158,7 @@ int main(void) {
   tcase_add_test(t, the_sweep_logs_no_fields_that_it_has_scanned_before_an_erasure);
   tcase_add_test(t, a_key_that_is_written_and_expires_during_the_first_pass_is_deleted);
   tcase_add_test(t, the_record_of_an_unlinked_counter_does_not_wait_for_the_upkeep);
+  tcase_add_test(t, the_upkeep_deletes_an_unlinked_record_that_it_cannot_decode);
   suite_add_tcase(s, t);
   return check_main(s);
 }
