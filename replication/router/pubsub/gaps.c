@@ -18,9 +18,23 @@ void gaps_take_peer(struct listener *l, dw_bytes reply) {
                    memcmp(reply.data, own, reply.size) == 0;
 }
 
+/* The node may have answered the marks so far as a follower, and have been the primary afterwards. */
+static void require_new_proof(struct listener *l) {
+  l->owes_proof = true;
+  l->early_marks = l->marks;
+}
+
+void gaps_note_role(struct listener *l, const struct node_facts *n) {
+  if (!l->ready || !n->up || !n->is_primary) return;
+  if (l->owed_epoch != n->epoch) require_new_proof(l);
+  l->owed_epoch = n->epoch;
+  l->owes_proof = true;
+}
+
 void gaps_check_end(struct client *c, const struct listener *l) {
   if (!l->owes_proof) return;
   c->subscriptions->needs_standby = true;
+  c->subscriptions->failed_epoch = c->router->v.mark.epoch;
   if (!l->reports_gaps)
     gaps_close_if_missed(c, ANYTHING);
   else if (!l->trusts_eof || !l->wire.ended_cleanly || l->wire.in.len)
@@ -47,15 +61,25 @@ static bool lacks_classes(const struct subscriptions *s, const struct node_facts
          (s->source.classes & ~n->event_classes || n->events_from > s->source.end);
 }
 
+/* Any node may have been a primary that the router has not seen. */
+static void check_skipped_primary(struct client *c) {
+  const struct subscriptions *s = c->subscriptions;
+  const struct router_view *v = &c->router->v;
+  gaps_close_if_missed(c, s->listened.incomplete ? ANYTHING : s->listened.earlier);
+  for (int node = 0; node < (int)v->node_count; node++) {
+    struct listener *l = listener_at(c, node);
+    if (l && l->ready) require_new_proof(l);
+    if (lacks_classes(s, &v->nodes[node])) gaps_close_if_missed(c, MISSED_EVENTS);
+  }
+}
+
 void gaps_check_succession(struct client *c, const struct listener *primary) {
   struct subscriptions *s = c->subscriptions;
   const struct router *r = c->router;
   if (primary && primary->ready) {
     const bool skipped = r->primary_term > s->listened.term + 1 ||
                          epoch_starts_between(&r->epoch_starts, s->listened.epoch, r->v.mark.epoch);
-    if (skipped && s->listened.term && s->listened.incomplete) gaps_close_if_missed(c, ANYTHING);
-    for (size_t node = 0; skipped && s->listened.term && node < r->v.node_count; node++)
-      if (lacks_classes(s, &r->v.nodes[node])) gaps_close_if_missed(c, MISSED_EVENTS);
+    if (skipped && s->listened.term) check_skipped_primary(c);
     s->listened.term = r->primary_term;
     s->listened.epoch = r->v.mark.epoch;
     s->listened.incomplete = false;
@@ -77,7 +101,8 @@ void gaps_check_classes(struct client *c) {
   const struct node_facts *n = &v->nodes[v->primary];
   const bool is_unknown = s->source.exists && old != n && !(s->source.process && n->process);
   if (is_unknown || lacks_classes(s, n)) gaps_close_if_missed(c, MISSED_EVENTS);
-  if (old != n && old->up && old->is_primary) return; /* its next probe may show classes that it got at the end */
+  /* The old primary's next probe may show classes that it got at the end. */
+  if (old != n && old->is_primary && (old->up || listener_at(c, s->source.node))) return;
   s->source.exists = true;
   s->source.node = v->primary;
   s->source.process = n->process;
@@ -88,16 +113,19 @@ void gaps_take_mark(struct client *c, int node, uint64_t position, bool answerin
   struct subscriptions *s = c->subscriptions;
   struct listener *l = s->listeners[node];
   const bool is_primary = l->reports_gaps ? position != 0 : c->router->v.nodes[node].is_primary;
+  const bool proves = !is_primary && !l->early_marks;
   /* A former primary may claim the role after a restart, and one that has failed may yet make standby events needed. */
   const bool takes_position = answering || (node == c->router->v.primary && !gaps_await_proof(c, node));
   if (is_primary && takes_position) gaps_check_standby(c, l);
-  if ((is_primary || position) && l->late) gaps_close_if_missed(c, ANYTHING);
+  if ((!proves || position) && l->late) gaps_close_if_missed(c, ANYTHING);
   /* A delay of RESUMES makes the node take messages for older than they are. */
   if ((is_primary || node == c->router->v.primary) && !l->history.checked) gaps_close_if_missed(c, l->earlier);
+  if (!l->history.checked) s->listened.earlier |= l->earlier;
   l->earlier = 0;
-  if (!is_primary && l->owes_proof) s->needs_standby = false;
+  l->early_marks -= l->early_marks > 0;
+  if (proves && l->owes_proof && l->owed_epoch >= s->failed_epoch) s->needs_standby = false;
   if (takes_position) s->events_end = answering && !position ? 0 : greatest(s->events_end, position);
   if (takes_position && position) s->marked_epoch = l->epoch ? l->epoch : c->router->v.mark.epoch;
   if (!is_primary) l->epoch = 0;
-  l->owes_proof = is_primary;
+  l->owes_proof = !proves;
 }

@@ -1,7 +1,8 @@
 /* Disconnects a subscriber that may have missed something. A node that has been the primary owes its listener a proof
  * that all its messages have arrived: a mark that it answers as a follower, or a clean end of a connection that
- * passes no proxy. A node reports what a new listener has missed (gap_report.h), and from which position on it has the
- * standby events.
+ * passes no proxy. The mark must have been sent after the router learned of the node's epoch, because its answer can be
+ * late. A node reports what a new listener has missed (gap_report.h), and from which position on it has the standby
+ * events.
  *
  * A new listener names the node's process that last had all its subscriptions. Any other process has started since, and
  * sends all that it has kept. Otherwise the node goes by an age, which a delay can falsify, so anything older that a
@@ -15,6 +16,8 @@
 void gaps_close_if_missed(struct client *c, unsigned kinds);
 /* Takes any simple string before the first mark. One of them may be the reply to DW.ROUTED PEER. */
 void gaps_take_peer(struct listener *l, dw_bytes reply);
+/* Makes a node owe a proof while the probes find it to be a primary. */
+void gaps_note_role(struct listener *l, const struct node_facts *n);
 void gaps_check_end(struct client *c, const struct listener *l);
 /* Call before using the events or the position of a node that has taken the place of the primary. */
 void gaps_check_standby(struct client *c, const struct listener *l);

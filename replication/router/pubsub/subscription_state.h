@@ -23,7 +23,9 @@ struct listener {
   uint64_t heard_ms;      /* when this listener or an earlier one on the node last got something */
   uint64_t down_ms;       /* since when the node has not answered probes; 0: it does */
   uint64_t lacks_events;  /* the node may lack the client's keyspace events up to this position */
-  uint64_t epoch; /* in which a probe last found this process as the primary; 0: none, or it has since followed */
+  uint64_t epoch;       /* in which a probe last found this process as the primary; 0: none, or it has since followed */
+  uint64_t owed_epoch;  /* the last one in which a probe has found the node to be a primary */
+  unsigned early_marks; /* unanswered marks that were sent before the router knew that the node owes a proof */
   struct listener_history history;
   unsigned earlier; /* enum missed: what the node has published, and takes to be older than the client needs */
   bool open, heard, resumes, reports_gaps;
@@ -51,9 +53,10 @@ struct subscriptions {
   bool answer_subscribes;
   struct buf answer; /* that node's replies, and the messages among them */
   bool awaits_redirects;
-  uint64_t working_ms; /* when the primary last had a listener */
-  bool needs_standby;  /* a primary has failed, perhaps before it had sent the events of its last commits */
-  bool holds;          /* messages wait for the replies to the requests before `held_until` */
+  uint64_t working_ms;   /* when the primary last had a listener */
+  bool needs_standby;    /* a primary has failed, perhaps before it had sent the events of its last commits */
+  uint64_t failed_epoch; /* the newest epoch that the router knew of at that failure */
+  bool holds;            /* messages wait for the replies to the requests before `held_until` */
   size_t held_until;
   struct seen_messages seen;
   uint64_t events_end; /* the position of the last keyspace event that the client has had or must not get; 0: unknown */
@@ -67,6 +70,7 @@ struct subscriptions {
   struct {
     uint64_t term, epoch; /* of the last primary that had a listener; 0: none */
     bool incomplete;      /* a node has been without one since */
+    unsigned earlier;     /* enum missed: what nodes had published when they answered a new listener as followers */
   } listened;
   struct {
     bool exists;

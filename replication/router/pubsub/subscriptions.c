@@ -170,7 +170,7 @@ void subscriptions_send_setting(struct client *c, const void *command, size_t n)
 static bool take_over(struct client *c, int node) {
   struct subscriptions *s = c->subscriptions;
   const struct router *r = c->router;
-  if (s->relayed == node) return true;
+  if (s->relayed == node) return node != r->v.primary || !gaps_await_proof(c, node);
   if (s->asked != NO_NODE || gaps_await_proof(c, node)) return false;
   struct listener *old = listener_at(c, s->relayed);
   if (old && r->v.nodes[s->relayed].up) {
@@ -276,6 +276,8 @@ static void take_mark(struct client *c, int node, uint64_t position) {
   l->late &= l->marks > 0;
   l->history.complete |= !l->marks;
   l->history.checked = false;
+  /* The mark was too early to be a proof. With a new one, the other nodes' messages go on waiting. */
+  if (l->owes_proof && l->reports_gaps && !position && !l->marks && c->router->v.nodes[node].up) send_mark(c, l);
   if (answering) take_answer(c);
 }
 
@@ -369,7 +371,7 @@ static void read_listener(struct client *c, int node) {
   const struct node_facts *n = &v->nodes[node];
   const bool has_returned = n->up && l->down_ms;
   l->down_ms = n->up ? 0 : l->down_ms ? l->down_ms : v->now_ms;
-  l->owes_proof |= l->ready && n->up && n->is_primary;
+  gaps_note_role(l, n);
   const bool can_prove = l->owes_proof && n->up && !n->is_primary && v->now_ms - l->marked_ms >= QUIET_MS;
   /* An idle connection would not notice that the node's machine has restarted. A node that is down gets no mark,
    * because unread input would turn its crash into a reset. */

@@ -20,6 +20,7 @@ from scenes import PASSWORD, add_user, has_lua, play
 
 EVENTS, SETS = "--notify-keyspace-events=E$", "__keyevent@0__:set"
 SYNC = "--mode=sync", "--acks=1"
+FOLLOWERS_ANSWER = b"@0\r\n"  # to a mark
 
 
 class ResettingRelay(Relay):
@@ -74,6 +75,37 @@ class StallingRelay(Relay):
         self.resumed.set()
 
 
+class DelayingRelay(Relay):
+    """After delay(word), holds back the data with that word, and all that follows it on its connection, until resume()."""
+
+    def __init__(self, node):
+        self.delayed, self.then, self.holds, self.resumed = None, None, threading.Event(), threading.Event()
+        super().__init__(node)
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                is_delayed = self.delayed and self.delayed in data
+                if is_delayed:
+                    self.holds.set()
+                    self.resumed.wait()
+                if not is_delayed or self.then != "lose all":
+                    target.sendall(data)
+                if is_delayed and self.then:
+                    break
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+    def delay(self, word):
+        self.delayed = word
+
+    def resume(self, then=None):
+        """With "lose all" or "lose the rest", the connection ends before or after that data."""
+        await_("the delayed data", self.holds.is_set)
+        self.then = then
+        self.resumed.set()
+
+
 def start_router(processes, first, nodes, *flags):
     return Router(processes, first).start("--timeout=50s", *(flags or ["--read-timeout=30s"])).await_followers(len(nodes) - 1)
 
@@ -83,7 +115,7 @@ def cluster(processes, count, *flags):
     return nodes, start_router(processes, nodes[0], nodes)
 
 
-def relayed_cluster(processes, count, *flags, kind=Relay, trust=("--trust-eof=always",)):
+def relayed_cluster(processes, count, *flags, kind=Relay, trust=("--trust-eof=always",), read_timeout="30s"):
     """The router reaches the primary through the relay, and by default treats that as a direct connection."""
     nodes = [Node(processes, "n0")]
     nodes += [Node(processes, f"n{i}", nodes[0]) for i in range(1, count)]
@@ -91,7 +123,7 @@ def relayed_cluster(processes, count, *flags, kind=Relay, trust=("--trust-eof=al
     for node in nodes:
         node.start(*flags, *(peers(*nodes) if count > 1 else ()), *[f"--client-address={relay.address}"] * (node is nodes[0]))
     nodes[0].await_followers(count - 1, counting=False)
-    return nodes, relay, start_router(processes, relay, nodes, "--read-timeout=30s", *trust)
+    return nodes, relay, start_router(processes, relay, nodes, f"--read-timeout={read_timeout}", *trust)
 
 
 def subscribe(router, channel, *nodes):
@@ -118,6 +150,11 @@ def expect_closed(router, *subscribers):
     for subscriber in subscribers:
         assert (line := subscriber.file.readline()) == b"", line
     await_("the close to be counted", lambda: router.status()["subscriber_closes"] == len(subscribers))
+
+
+def hand_over(old, new, followers):
+    switch_over(old, new)
+    new.await_followers(followers, counting=False)
 
 
 def promote_past_a_frozen_peer(node):
@@ -171,6 +208,102 @@ def behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not(processe
     kill_and_promote(*nodes)
     router.call("PUBLISH", "news", "after the gap")
     expect_closed(router, subscriber, events)
+
+
+def a_late_answer_as_a_follower_proves_nothing_about_a_later_epoch(processes):
+    nodes, relay, router = relayed_cluster(processes, 3, *SYNC, kind=DelayingRelay, trust=())
+    subscriber = subscribe(router, "news", *nodes)
+    relay.delay(FOLLOWERS_ANSWER)
+    hand_over(nodes[0], nodes[1], 2)
+    await_("the old primary's answer", relay.holds.is_set)
+    hand_over(nodes[1], nodes[0], 2)
+    router.call("PUBLISH", "news", "lost")
+    kill_and_promote(*nodes)
+    router.call("PUBLISH", "news", "after the gap")
+    relay.resume("lose the rest")
+    expect_closed(router, subscriber)
+
+
+def a_primary_that_no_probe_has_found_owes_a_proof(processes):
+    nodes, relay, router = relayed_cluster(processes, 3, *SYNC, kind=DelayingRelay, trust=())
+    subscriber = subscribe(router, "news", *nodes)
+    hand_over(nodes[0], nodes[1], 2)
+    router.call("PUBLISH", "news", "a")
+    expect(subscriber, "a")
+    router.freeze()
+    relay.delay(b"lost")
+    hand_over(nodes[1], nodes[0], 2)
+    nodes[0].call("PUBLISH", "news", "lost")
+    hand_over(nodes[0], nodes[2], 2)
+    nodes[0].kill()
+    router.thaw()
+    await_("the router to notice", lambda: router.node(relay)["role"] == "down")
+    router.call("PUBLISH", "news", "after the gap")
+    relay.resume("lose all")
+    expect_closed(router, subscriber)
+
+
+def a_subscription_that_reaches_a_node_after_its_epoch_closes_the_subscriber(processes):
+    nodes, relay, router = relayed_cluster(processes, 2, kind=DelayingRelay, read_timeout="100ms")
+    hand_over(nodes[0], nodes[1], 1)
+    router.await_primary(nodes[1])
+    subscriber = subscribe(router, "news", *nodes)
+    relay.delay(b"sport")
+    subscriber.send("SUBSCRIBE sport").skip_to(":2")
+    for old, new, text in (nodes[1], nodes[0], "lost"), (nodes[0], nodes[1], "after the gap"):
+        hand_over(old, new, 1)
+        router.await_primary(relay if new is nodes[0] else new)
+        new.call("PUBLISH", "sport", text)
+    relay.resume()
+    expect_closed(router, subscriber)
+
+
+def a_late_proof_of_one_primary_does_not_cover_the_crash_of_the_next(processes):
+    first = Node(processes, "n0")
+    nodes = [first, Node(processes, "n1", first), Node(processes, "n2", first)]
+    relays = [DelayingRelay(node) for node in nodes]
+    for node, relay in zip(nodes, relays, strict=True):
+        node.start(EVENTS, *SYNC, *peers(*nodes), f"--client-address={relay.address}")
+    first.await_followers(2, counting=False)
+    router = start_router(processes, relays[0], nodes, "--read-timeout=30s", "--trust-eof=always")
+    subscriber = subscribe(router, SETS, *nodes)
+    relays[0].delay(FOLLOWERS_ANSWER)
+    relays[1].delay(SETS.encode())
+    hand_over(nodes[0], nodes[1], 2)
+    router.await_primary(relays[1])
+    nodes[1].await_probe()  # both followers must have the last record, so that either can be promoted
+    nodes[1].pipeline(*(("SET", f"{i:01000}", 1) for i in range(600)))  # more than a follower keeps of standby events
+    await_applied(nodes[1], nodes[0], nodes[2])
+    nodes[1].kill()
+    relays[1].resume("lose all")
+    kill_and_promote(nodes[1], nodes[2])
+    router.call("SET", "after the gap", 1)
+    relays[0].resume()
+    expect_closed(router, subscriber)
+
+
+def a_whole_epoch_before_the_first_listener_closes_its_subscriber(processes):
+    """The router learns of that epoch only after the node has answered the listener as a follower."""
+    (other, primary), relay, router = relayed_cluster(processes, 2, kind=StallingRelay)
+    hand_over(other, primary, 1)
+    router.await_primary(primary)
+    other.stop()
+    subscriber = subscribe(router, "news")
+    relay.stall(other.start)
+    primary.await_followers(1, counting=False)
+    router.freeze()
+    hand_over(primary, other, 1)
+    other.call("PUBLISH", "news", "lost")
+    hand_over(other, primary, 1)
+    primary.freeze()
+    relay.resume()
+    await_("the subscription on that node", lambda: other.call("PUBSUB", "NUMSUB", "news")[1])
+    router.thaw()
+    await_("a probe of that node", lambda: router.node(relay)["epoch"] == other.status()["epoch"])
+    primary.thaw()
+    await_("a probe of the primary", lambda: router.status()["epoch"] == primary.status()["epoch"])
+    router.call("PUBLISH", "news", "after the gap")
+    expect_closed(router, subscriber)
 
 
 def a_router_that_trusts_no_end_closes_subscribers_after_a_crash(processes):
@@ -587,6 +720,21 @@ def classes_that_a_new_primary_gets_too_late_close_subscribers(processes):
     expect_closed(router, subscriber)
 
 
+def the_last_classes_of_a_stalled_primary_count(processes):
+    nodes, router = cluster(processes, 2)
+    subscriber = subscribe(router, SETS, *nodes)
+    router.freeze()
+    nodes[0].call("CONFIG", "SET", "notify-keyspace-events", "E$")
+    hand_over(*nodes, 1)
+    nodes[1].call("SET", "lost", 1)
+    nodes[0].freeze()
+    router.thaw()
+    await_("the router to notice", lambda: router.node(nodes[0])["role"] == "down")
+    router.await_primary(nodes[1])
+    nodes[0].thaw()
+    expect_closed(router, subscriber)
+
+
 play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_listener_on_a_new_primary_closes_its_subscriber,
      config_set_reaches_every_node_with_the_clients_login, events_that_config_set_has_enabled_go_on,
      classes_that_a_new_primary_gets_too_late_close_subscribers, a_new_subscriber_gets_no_message_of_a_replaced_primary,
@@ -599,6 +747,9 @@ play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_li
      trimmed_standby_events_close_their_subscriber, standby_events_do_not_name_erased_keys, two_async_failovers_close_a_subscriber_of_dropped_events,
      the_repeat_of_a_dropped_write_closes_a_subscriber_that_had_its_event, a_restore_closes_a_subscriber_that_has_had_an_event,
      an_idle_subscriber_of_events_outlasts_the_list_of_epochs, behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not,
+     a_late_answer_as_a_follower_proves_nothing_about_a_later_epoch, a_primary_that_no_probe_has_found_owes_a_proof,
+     a_subscription_that_reaches_a_node_after_its_epoch_closes_the_subscriber, a_late_proof_of_one_primary_does_not_cover_the_crash_of_the_next,
+     a_whole_epoch_before_the_first_listener_closes_its_subscriber, the_last_classes_of_a_stalled_primary_count,
      a_router_that_trusts_no_end_closes_subscribers_after_a_crash, a_switchover_from_an_earlier_release_closes_subscribers_of_events,
      the_repeat_of_a_dropped_script_closes_a_subscriber_that_had_its_message, the_repeat_of_a_dropped_transaction_publishes_once,
      a_transaction_does_not_overtake_the_repeat_of_one_in_doubt, a_script_that_overtakes_a_repeat_closes_the_subscribers_of_its_channel)
