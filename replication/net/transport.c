@@ -509,11 +509,14 @@ bool conn_can_send(const struct tp_conn *c) {
   return c->tcp && (!c->dead || c->half_open);
 }
 
-bool conn_local_address(const struct tp_conn *c, char *out, size_t cap) {
-  struct sockaddr_storage at;
-  int n = sizeof at;
-  if (!c->tcp || uv_tcp_getsockname(c->tcp, (struct sockaddr *)&at, &n)) return false;
-  address_format((struct sockaddr *)&at, out, cap);
+bool conn_addresses(const struct tp_conn *c, char *local, char *remote, size_t cap) {
+  struct sockaddr_storage here, there;
+  int here_size = sizeof here, there_size = sizeof there;
+  if (!c->tcp || uv_tcp_getsockname(c->tcp, (struct sockaddr *)&here, &here_size) ||
+      uv_tcp_getpeername(c->tcp, (struct sockaddr *)&there, &there_size))
+    return false;
+  address_format((struct sockaddr *)&here, local, cap);
+  address_format((struct sockaddr *)&there, remote, cap);
   return true;
 }
 

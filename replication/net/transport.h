@@ -90,8 +90,9 @@ ssize_t conn_send(struct tp_conn *, const struct iovec *, int n, const char **wh
 /* Stays true after eof() if the peer may have shut down only its sending side. */
 bool conn_can_send(const struct tp_conn *);
 void conn_end_sending(struct tp_conn *); /* shuts down the sending side; nothing may be left to write */
-/* This end of an established connection, as "host:port". False if it is unknown. */
-bool conn_local_address(const struct tp_conn *, char *out, size_t cap);
+/* Writes both ends of an established connection as "host:port", each in at most `cap` bytes. Returns false if they are
+ * unknown. */
+bool conn_addresses(const struct tp_conn *, char *local, char *remote, size_t cap);
 bool conn_writing(const struct tp_conn *); /* a rest is being written */
 void conn_close(struct tp_conn *);         /* frees it in time; NULL is fine */
 

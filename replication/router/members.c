@@ -100,7 +100,10 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   r->v.point.wanted |= r->v.point.waiting_since_ms != 0; /* reads that have stopped waiting do not ask */
   restore_primary_seen(&r->restore, (size_t)index, r->v.now_ms);
   r->v.primary = index;
-  r->primary_term += !same_epoch || !was_up;
+  /* An earlier release reports no process ID, so any failed probe counts as a restart. */
+  const bool same_process = n->process ? n->process == r->primary_process : was_up;
+  r->primary_term += !same_epoch || !same_process;
+  r->primary_process = n->process;
   const uint64_t log_end = node_info_number(info, "master_repl_offset");
   r->id_time_offset_ms = node_info_time_offset(info, r->v.now_ms);
   r->token_reach_ms = node_info_number(info, "dw_token_reach_ms");
@@ -175,8 +178,8 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   n->has_read_point = n->takes_listeners = n->has_scan_after = node_info_number(info, "dw_router_protocol") >= 2;
   n->takes_resumes = node_info_number(info, "dw_router_protocol") >= 3;
   n->reports_gaps = node_info_number(info, "dw_router_protocol") >= 4;
-  n->tells_peer = node_info_number(info, "dw_router_protocol") >= 5;
   n->takes_attempt = node_info_number(info, "dw_router_protocol") >= 6;
+  n->tells_addresses = node_info_number(info, "dw_router_protocol") >= 7;
   n->process = node_info_number(info, "dw_process");
   n->event_classes = (uint32_t)node_info_number(info, "dw_event_classes");
   n->events_from = node_info_number(info, "dw_events_from");

@@ -43,7 +43,7 @@ static const struct option options[] = {
    .help = "Do not add idempotency tokens. A write that a failure interrupts then fails with INDOUBT."},
   {"trust-eof", .type = OPTION_WORD, FIELD(trust_eof), .words = trust_words, .arg = "WHEN",
    .help = "When subscribers stay connected after the primary's connection has ended without a reset. With auto, they "
-           "do if the node sees the router's own address and port, so that no proxy can have hidden a reset."},
+           "do if the node and the router see the same addresses and ports, so that no proxy can have hidden a reset."},
 
   {"user", .type = OPTION_TEXT, FIELD(user), .max = TEXT_BYTES, .arg = "NAME", .group = "Security",
    .help = "The user for the router's own probes, if it is not `default`. Clients log in as themselves."},

@@ -49,7 +49,7 @@ struct node_facts {
   bool takes_listeners;   /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
   bool takes_resumes;     /* its release takes RESUMES and EXEC in DW.ROUTED */
   bool reports_gaps;      /* its release takes RESUMES GAPS */
-  bool tells_peer;        /* its release takes PEER in DW.ROUTED */
+  bool tells_addresses;   /* its release takes ADDRESSES in DW.ROUTED */
   bool takes_attempt;     /* its release takes a 17th byte in the token of DW.ONCE */
   bool has_scan_after;    /* its release has SCAN AFTER and SCRIPT SHOW */
   bool takes_groups;      /* it accepts DW.GROUP at present */
@@ -99,8 +99,9 @@ struct router {
   struct router_view v;
   struct probe probes[ROUTER_NODES];
   struct restore_watch restore;
-  /* Increases when the primary changes or was unreachable. It may then lack the earlier scripts and cursors. */
+  /* Increases when the primary changes or may have restarted. It may then lack the earlier scripts and cursors. */
   uint64_t primary_term;
+  uint64_t primary_process; /* the primary's `process` in that term */
   struct known_scripts scripts;
   struct scan_positions scans;
   struct publishers publishers;

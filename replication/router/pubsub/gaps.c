@@ -1,6 +1,8 @@
 /* See gaps.h. */
 #include "replication/router/pubsub/gaps.h"
 
+#include <stdio.h>
+
 #include "replication/router/pubsub/pubsub_frame.h"
 #include "replication/server/config/event_classes.h"
 
@@ -12,10 +14,12 @@ void gaps_close_if_missed(struct client *c, unsigned kinds) {
   client_end(c, NULL);
 }
 
-void gaps_take_peer(struct listener *l, dw_bytes reply) {
-  char own[ADDRESS_BYTES];
-  l->trusts_eof |= conn_local_address(l->wire.conn, own, sizeof own) && reply.size == strlen(own) &&
-                   memcmp(reply.data, own, reply.size) == 0;
+/* Comparing only the router's end is not enough, because a proxy on its machine can get the same source port. */
+void gaps_take_addresses(struct listener *l, dw_bytes reply) {
+  char local[DW_ADDRESS_BYTES], remote[DW_ADDRESS_BYTES], both[2 * DW_ADDRESS_BYTES];
+  if (!conn_addresses(l->wire.conn, local, remote, sizeof local)) return;
+  const int n = snprintf(both, sizeof both, "%s %s", local, remote);
+  l->trusts_eof |= reply.size == (size_t)n && memcmp(reply.data, both, reply.size) == 0;
 }
 
 /* The node may have answered the marks so far as a follower, and have been the primary afterwards. */

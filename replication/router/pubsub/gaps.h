@@ -14,8 +14,8 @@
 
 /* `kinds` is a set of enum missed. As with Redis, the end of the connection tells the client of the gap. */
 void gaps_close_if_missed(struct client *c, unsigned kinds);
-/* Takes any simple string before the first mark. One of them may be the reply to DW.ROUTED PEER. */
-void gaps_take_peer(struct listener *l, dw_bytes reply);
+/* Takes any simple string before the first mark. One of them may be the reply to DW.ROUTED ADDRESSES. */
+void gaps_take_addresses(struct listener *l, dw_bytes reply);
 /* Makes a node owe a proof while the probes find it to be a primary. */
 void gaps_note_role(struct listener *l, const struct node_facts *n);
 void gaps_check_end(struct client *c, const struct listener *l);

@@ -105,7 +105,8 @@ static void open_listener(struct client *c, int node) {
                          .late = !r->v.nodes[node].reports_gaps && subscriptions_exist(c)};
   wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
   wire_command(&l->wire, "DW.ROUTED 0 ID %llu LISTENS", (unsigned long long)c->id);
-  if (r->opt.trust_eof == TRUST_EOF_AUTO && r->v.nodes[node].tells_peer) wire_command(&l->wire, "DW.ROUTED 0 PEER");
+  if (r->opt.trust_eof == TRUST_EOF_AUTO && r->v.nodes[node].tells_addresses)
+    wire_command(&l->wire, "DW.ROUTED 0 ADDRESSES");
   const uint64_t since_ms = greatest(l->heard_ms, s->subscribed_ms) + ROUNDING_MS;
   const unsigned long long age_ms = greatest(r->v.now_ms, since_ms) - since_ms;
   if (l->reports_gaps)
@@ -276,7 +277,8 @@ static void take_mark(struct client *c, int node, uint64_t position) {
   l->late &= l->marks > 0;
   l->history.complete |= !l->marks;
   l->history.checked = false;
-  /* The mark was too early to be a proof. With a new one, the other nodes' messages go on waiting. */
+  /* The node has answered as a follower, but may have been the primary after that, so more of its messages may come.
+   * The other nodes' messages wait until this node has answered a new mark. */
   if (l->owes_proof && l->reports_gaps && !position && !l->marks && c->router->v.nodes[node].up) send_mark(c, l);
   if (answering) take_answer(c);
 }
@@ -292,7 +294,7 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     take_mark(c, node, strtoull((const char *)bytes + 1, NULL, 10));
     return true;
   }
-  if (bytes[0] == '+' && !l->ready) gaps_take_peer(l, (dw_bytes){bytes + 1, n - 3});
+  if (bytes[0] == '+' && !l->ready) gaps_take_addresses(l, (dw_bytes){bytes + 1, n - 3});
   if (bytes[0] == ':' && !l->ready) { /* the reply to RESUMES GAPS */
     const uint64_t process = strtoull((const char *)bytes + 1, NULL, 10);
     if (process != l->history.process) l->history = (struct listener_history){.process = process}, l->epoch = 0;

@@ -8,14 +8,13 @@ import shutil
 import socket
 import struct
 import sys
-import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Node, Router, kill_and_promote, peers, tool
 from processes import PATIENCE_S, await_
-from routed import Raw, Relay, await_applied, new_cluster, promote_by_force, switch_over
+from routed import DelayingRelay, Raw, Relay, await_applied, new_cluster, promote_by_force, switch_over
 from scenes import PASSWORD, add_user, has_lua, play
 
 EVENTS, SETS = "--notify-keyspace-events=E$", "__keyevent@0__:set"
@@ -43,67 +42,39 @@ class EarlierRelease(Relay):
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 20):
                 data = re.sub(rb"dw(_process:|_event_classes:)", rb"xx\1", data)
-                target.sendall(data.replace(b"dw_router_protocol:6", b"dw_router_protocol:3"))
+                target.sendall(re.sub(rb"(?<=dw_router_protocol:)\d+", lambda version: b"3".zfill(len(version[0])), data))
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
 
 
-class StallingRelay(Relay):
+class PortSharingRelay(Relay):
+    """Makes the node's replies look as if the relay had got the same source port as the router."""
+
+    has_replaced = False
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            relay_address, router_address = ("+{}:{}".format(*end).encode() for end in (source.getsockname(), target.getpeername()))
+            while data := source.recv(1 << 20):
+                if relay_address in data:
+                    self.has_replaced = True
+                target.sendall(data.replace(relay_address, router_address))
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+
+class StallingRelay(DelayingRelay):
     """After stall(), holds back the next request for the backlog until resume()."""
 
-    def __init__(self, node):
-        self.stalls, self.age_s, self.resumed = False, None, threading.Event()
-        super().__init__(node)
-
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 20):
-                if self.stalls and (request := re.search(rb"(\d+) RESUMES", data)):
-                    self.age_s = int(request[1]) / 1000
-                    self.resumed.wait()
-                target.sendall(data)
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_WR)
-
     def stall(self, start_node):
-        self.stalls = True
+        self.delay(b"RESUMES")
         start_node()
-        await_("the request", lambda: self.age_s is not None)
+        self.await_held()
 
     def resume(self):
-        time.sleep(self.age_s + 0.05)  # all messages so far are now older than the request says
-        self.resumed.set()
-
-
-class DelayingRelay(Relay):
-    """After delay(word), holds back the data with that word, and all that follows it on its connection, until resume()."""
-
-    def __init__(self, node):
-        self.delayed, self.then, self.holds, self.resumed = None, None, threading.Event(), threading.Event()
-        super().__init__(node)
-
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 20):
-                is_delayed = self.delayed and self.delayed in data
-                if is_delayed:
-                    self.holds.set()
-                    self.resumed.wait()
-                if not is_delayed or self.then != "lose all":
-                    target.sendall(data)
-                if is_delayed and self.then:
-                    break
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_WR)
-
-    def delay(self, word):
-        self.delayed = word
-
-    def resume(self, then=None):
-        """With "lose all" or "lose the rest", the connection ends before or after that data."""
-        await_("the delayed data", self.holds.is_set)
-        self.then = then
-        self.resumed.set()
+        age_s = int(re.search(rb"(\d+) RESUMES", self.held)[1]) / 1000
+        time.sleep(age_s + 0.05)  # all messages so far are now older than the request says
+        super().resume()
 
 
 def start_router(processes, first, nodes, *flags):
@@ -210,17 +181,26 @@ def behind_a_proxy_a_crash_closes_subscribers_and_a_switchover_does_not(processe
     expect_closed(router, subscriber, events)
 
 
+def a_proxy_that_gets_the_routers_source_port_is_still_a_proxy(processes):
+    (node,), relay, router = relayed_cluster(processes, 1, kind=PortSharingRelay, trust=())
+    subscriber = subscribe(router, "news")
+    assert relay.has_replaced
+    node.kill().start()
+    router.call("PUBLISH", "news", "after a possible gap")
+    expect_closed(router, subscriber)
+
+
 def a_late_answer_as_a_follower_proves_nothing_about_a_later_epoch(processes):
     nodes, relay, router = relayed_cluster(processes, 3, *SYNC, kind=DelayingRelay, trust=())
     subscriber = subscribe(router, "news", *nodes)
     relay.delay(FOLLOWERS_ANSWER)
     hand_over(nodes[0], nodes[1], 2)
-    await_("the old primary's answer", relay.holds.is_set)
+    relay.await_held()
     hand_over(nodes[1], nodes[0], 2)
     router.call("PUBLISH", "news", "lost")
     kill_and_promote(*nodes)
     router.call("PUBLISH", "news", "after the gap")
-    relay.resume("lose the rest")
+    relay.end_connection(delivers=True)
     expect_closed(router, subscriber)
 
 
@@ -239,7 +219,7 @@ def a_primary_that_no_probe_has_found_owes_a_proof(processes):
     router.thaw()
     await_("the router to notice", lambda: router.node(relay)["role"] == "down")
     router.call("PUBLISH", "news", "after the gap")
-    relay.resume("lose all")
+    relay.end_connection(delivers=False)
     expect_closed(router, subscriber)
 
 
@@ -275,7 +255,7 @@ def a_late_proof_of_one_primary_does_not_cover_the_crash_of_the_next(processes):
     nodes[1].pipeline(*(("SET", f"{i:01000}", 1) for i in range(600)))  # more than a follower keeps of standby events
     await_applied(nodes[1], nodes[0], nodes[2])
     nodes[1].kill()
-    relays[1].resume("lose all")
+    relays[1].end_connection(delivers=False)
     kill_and_promote(nodes[1], nodes[2])
     router.call("SET", "after the gap", 1)
     relays[0].resume()
@@ -465,8 +445,7 @@ def an_earlier_release_keeps_subscribers_only_in_a_switchover(processes):
     nodes, _, router = relayed_cluster(processes, 3, kind=EarlierRelease)
     subscriber = subscribe(router, "news", *nodes)
     for old, new in (nodes[:2], nodes[1::-1]):
-        switch_over(old, new)
-        new.await_followers(2, counting=False)
+        hand_over(old, new, 2)
         router.call("PUBLISH", "news", "a")
         expect(subscriber, "a")
     kill_and_promote(*nodes)
@@ -627,6 +606,20 @@ def a_stalled_listener_gets_the_backlog_of_a_restarted_node(processes):
     expect(subscriber, "a")
 
 
+def a_failed_probe_of_a_restarted_primary_closes_nobody(processes):
+    (node,), relay, router = relayed_cluster(processes, 1, kind=StallingRelay)
+    subscriber = subscribe(router, "news")
+    relay.stall(lambda: node.kill().start())
+    await_("a probe to succeed", lambda: router.node(relay)["role"] == "primary")
+    node.freeze()
+    await_("a probe to fail", lambda: router.node(relay)["role"] == "down")
+    node.thaw()
+    await_("a probe to succeed again", lambda: router.node(relay)["role"] == "primary")
+    node.call("PUBLISH", "news", "a")
+    relay.resume()
+    expect(subscriber, "a")
+
+
 def a_stalled_first_listener_on_a_new_primary_closes_its_subscriber(processes):
     (new, old), relay, router = relayed_cluster(processes, 2, kind=StallingRelay)
     switch_over(new, old)
@@ -736,6 +729,7 @@ def the_last_classes_of_a_stalled_primary_count(processes):
 
 
 play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_listener_on_a_new_primary_closes_its_subscriber,
+     a_failed_probe_of_a_restarted_primary_closes_nobody, a_proxy_that_gets_the_routers_source_port_is_still_a_proxy,
      config_set_reaches_every_node_with_the_clients_login, events_that_config_set_has_enabled_go_on,
      classes_that_a_new_primary_gets_too_late_close_subscribers, a_new_subscriber_gets_no_message_of_a_replaced_primary,
      a_broken_connection_closes_its_subscriber, a_replaced_primary_that_hangs_closes_all_subscribers,

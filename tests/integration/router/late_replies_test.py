@@ -1,31 +1,12 @@
 """Tests replies that arrive after the primary has changed. Usage: late_replies_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
 # test: asan tsan coverage
 
-import contextlib
 import sys
-import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, Router, peers
-from routed import Raw, Relay, switch_over
+from routed import DelayingRelay, Raw, switch_over
 from scenes import play
-
-
-class DelayingRelay(Relay):
-    """Holds the replies of the muted connection until `release` is set."""
-
-    def __init__(self, node):
-        super().__init__(node)
-        self.release = threading.Event()
-
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 20):
-                if self.word and self.word in data:
-                    self.word, self.muted = None, source
-                if target is self.muted:
-                    self.release.wait()
-                target.sendall(data)
 
 
 def a_message_behind_a_group_of_writes_arrives_once(processes):
@@ -43,7 +24,7 @@ def a_message_behind_a_group_of_writes_arrives_once(processes):
     assert subscriber.reply()[-1] == "once"
     switch_over(old, new)
     router.await_primary(new)
-    relay.release.set()
+    relay.resume()
     publisher.expect(*["+OK"] * 4, ":1", *["+OK"] * 3)
     publisher.call("PUBLISH", "news", "end")
     assert subscriber.reply()[-1] == "end"

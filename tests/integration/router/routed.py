@@ -8,7 +8,7 @@ import threading
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Client, Node, Router, dabbawal, patiently, peers
-from processes import HOST
+from processes import HOST, await_
 
 
 class Raw(Client):
@@ -52,18 +52,62 @@ class Relay:
     def copy(self, source, target):
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 20):
-                if self.word and self.word in data:
-                    self.word, self.muted = None, source
+                self.look_for_word(source, data)
                 if target is not self.muted:
                     target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
+
+    def look_for_word(self, source, data):
+        if self.word and self.word in data:
+            self.word, self.muted = None, source
 
     def mute_from(self, word):
         self.word, self.muted = word, None
 
     def cut(self):
         self.muted.shutdown(socket.SHUT_RDWR)
+
+
+class DelayingRelay(Relay):
+    """After delay(word), holds back the data with that word, and all that follows it on its connection, until resume().
+
+    The replies of a muted connection are held back in the same way."""
+
+    def __init__(self, node):
+        self.delayed, self.held, self.resumed = None, None, threading.Event()
+        self.delivers = self.continues = True
+        super().__init__(node)
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                self.look_for_word(source, data)
+                is_delayed = target is self.muted or (self.delayed and self.delayed in data)
+                if is_delayed:
+                    self.held = data
+                    self.resumed.wait()
+                if not is_delayed or self.delivers:
+                    target.sendall(data)
+                if is_delayed and not self.continues:
+                    break
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+    def delay(self, word):
+        self.delayed = word
+
+    def await_held(self):
+        return await_("the delayed data", lambda: self.held)
+
+    def resume(self):
+        self.await_held()
+        self.resumed.set()
+
+    def end_connection(self, delivers):
+        """Ends the connection. If `delivers` is true, the relay sends the held data first."""
+        self.delivers, self.continues = delivers, False
+        self.resume()
 
 
 def relayed(processes):

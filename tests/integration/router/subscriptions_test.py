@@ -142,6 +142,14 @@ def open_listener(node, *setup):
     return Raw(node).send(f"DW.ROUTED 0 ID {ROUTED_ID} LISTENS", *setup, "DW.ROUTED 0 MARK").skip_to("@0")
 
 
+def a_node_tells_a_listener_its_addresses(processes):
+    node, = new_cluster(processes, 1)
+    listener = open_listener(node)
+    local, remote = ("{}:{}".format(*end) for end in (listener.socket.getsockname(), listener.socket.getpeername()))
+    assert listener.call("DW.ROUTED", 0, "PEER") == local  # routers of earlier releases ask for this
+    assert listener.call("DW.ROUTED", 0, "ADDRESSES") == f"{local} {remote}"
+
+
 def a_listener_has_no_privileges(processes):
     node, = new_cluster(processes, 1)
     add_user(node, "root")
@@ -197,5 +205,6 @@ def a_lost_target_ends_a_resp2_client(processes):
         assert c.file.readline() == b""
 
 
-play(switchovers_lose_no_message, commands_match_a_node, state_survives_a_failover, a_listener_has_no_privileges,
+play(a_node_tells_a_listener_its_addresses,
+     switchovers_lose_no_message, commands_match_a_node, state_survives_a_failover, a_listener_has_no_privileges,
      caching_survives_a_lost_link, a_new_listener_invalidates_all_keys, a_lost_target_ends_a_resp2_client)

@@ -26,9 +26,8 @@ static size_t load_size(const atomic_size_t *v) {
   return atomic_load_explicit(v, memory_order_relaxed);
 }
 
-/* The server address that this client connected to. The socket stays open while the connection is in the client
- * list. */
-static void local_address(const struct conn *c, char out[DW_ADDRESS_BYTES]) {
+/* The socket stays open while the connection is in the client list. */
+void client_local_address(const struct conn *c, char out[DW_ADDRESS_BYTES]) {
   struct sockaddr_storage at;
   int len = sizeof at;
   out[0] = 0;
@@ -60,7 +59,7 @@ static void client_line(const struct conn *c, const struct user_table *users, st
   const int multi = load(&c->shown.multi), last = load(&c->shown.command);
   const size_t queued = load_size(&c->shown.multi_bytes), sent = load_size(&c->shown.output),
                input = load_size(&c->shown.input);
-  local_address(c, local);
+  client_local_address(c, local);
   const long long redirect = tracker_redirect(c->tracker);
   snprintf(flags, sizeof flags, "%s%s%s%s", is_subscribed(c) ? "P" : "", multi >= 0 ? "x" : "",
            client_is_blocked(c) ? "b" : "", redirect >= 0 ? "t" : "");
@@ -131,7 +130,7 @@ static bool matches(const struct filter *f, const struct conn *c) {
     return false;
   if (f->max_age && server_now_ns() - c->since_ns < (uint64_t)f->max_age * 1000000000u) return false;
   if (!f->laddr) return true;
-  local_address(c, local);
+  client_local_address(c, local);
   return is_text(f->cmd, f->laddr, local);
 }
 

@@ -14,6 +14,7 @@
 #include "replication/server/drill/drill.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/clients.h"
+#include "replication/server/resp/commands/session.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/reads/pipeline_reads.h"
@@ -55,6 +56,14 @@ static void take_routed_id(struct conn *c, struct cmd *cmd) {
   cmd->argc = end - 2;
 }
 
+static enum handled reply_addresses(struct conn *c) {
+  char local[DW_ADDRESS_BYTES], both[2 * DW_ADDRESS_BYTES];
+  client_local_address(c, local);
+  snprintf(both, sizeof both, "%s %s", c->peer, local);
+  resp_simple(&c->output.buf, both);
+  return HANDLED;
+}
+
 static enum handled cmd_dw_routed(struct conn *c, const struct cmd *whole) {
   if (whole->argc == 5 && (cmd_is(whole, 2, "PUBLISH") || cmd_is(whole, 2, "SPUBLISH")))
     return publish_with_id(c, whole);
@@ -72,10 +81,11 @@ static enum handled cmd_dw_routed(struct conn *c, const struct cmd *whole) {
     delivery_answer_mark(c);
     return HANDLED;
   }
-  if (whole->argc == 3 && cmd_is(whole, 2, "PEER") && c->listens) {
+  if (whole->argc == 3 && cmd_is(whole, 2, "PEER") && c->listens) { /* routers of earlier releases send this */
     resp_simple(&c->output.buf, c->peer);
     return HANDLED;
   }
+  if (whole->argc == 3 && cmd_is(whole, 2, "ADDRESSES") && c->listens) return reply_addresses(c);
   uint64_t absent_ms, process = 0;
   const bool wants_gaps = whole->argc == 5 && cmd_is(whole, 3, "GAPS") && cmd_number(whole, 4, 0, INT64_MAX, &process);
   if ((whole->argc == 3 || wants_gaps) && cmd_is(whole, 2, "RESUMES") && c->listens && !c->pubsub.subscriber &&
@@ -417,7 +427,7 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("wait", 3, 0, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes. Inside MULTI, it does not wait.", SAME),
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
-    COMMAND("dw.routed", -2, CMD_PIPELINE | CMD_PUBSUB | CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS] [GAP epoch] [ID id [LISTENS]]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED. GAP gives `dw_gap_epoch` as it was when the router's client connected. ID sets the client ID, in a connection's first `DW.ROUTED` only. `@0` then precedes an error that shows that no attempt of a repeated write had an effect. With LISTENS, the connection can only log in and subscribe, subscriptions get only the messages that originate on this node as the primary, and `DW.ROUTED 0 MARK` is answered with `@0` after all earlier messages. `DW.ROUTED id PUBLISH channel message` (or SPUBLISH) gives a message an ID, by which routers recognize a repeat. `DW.ROUTED id EXEC` does that for the messages of the open transaction. After `DW.ROUTED ms RESUMES`, a listener also gets what the node has kept of the messages of the last `ms` milliseconds and of a former primary's keyspace events, and a primary answers a mark with the position of its last event. `DW.ROUTED 0 PEER` tells a listener the address that the node sees for it. After `DW.ROUTED 0 PROBES`, a connection can only send INFO and DW.READPOINT, and the clients of routers do not see it.", "Not in Redis."),
+    COMMAND("dw.routed", -2, CMD_PIPELINE | CMD_PUBSUB | CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS] [GAP epoch] [ID id [LISTENS]]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED. GAP gives `dw_gap_epoch` as it was when the router's client connected. ID sets the client ID, in a connection's first `DW.ROUTED` only. `@0` then precedes an error that shows that no attempt of a repeated write had an effect. With LISTENS, the connection can only log in and subscribe, subscriptions get only the messages that originate on this node as the primary, and `DW.ROUTED 0 MARK` is answered with `@0` after all earlier messages. `DW.ROUTED id PUBLISH channel message` (or SPUBLISH) gives a message an ID, by which routers recognize a repeat. `DW.ROUTED id EXEC` does that for the messages of the open transaction. After `DW.ROUTED ms RESUMES`, a listener also gets what the node has kept of the messages of the last `ms` milliseconds and of a former primary's keyspace events, and a primary answers a mark with the position of its last event. `DW.ROUTED 0 PEER` returns a listener's address as the node sees it. `DW.ROUTED 0 ADDRESSES` returns that address and the node's local address. After `DW.ROUTED 0 PROBES`, a connection can only send INFO and DW.READPOINT, and the clients of routers do not see it.", "Not in Redis."),
     COMMAND("dw.readpoint", 2, CMD_BAD_MULTI, ANY_USER, cmd_dw_readpoint, NULL, NO_KEY, "dabbawal", "epoch", "Used by `dabbawal-router`. Returns an LSN that covers every acknowledged write, or -1 unless the node is sure to be the primary of that epoch.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [REGIONS r] [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. `REGIONS r` makes `SYNC n` also wait for voters in r other regions, from 1 to 7. In place of the mode, it selects sync mode with the cluster's number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. On a node in async mode, `DEFAULT` with a level selects sync mode. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),

@@ -167,7 +167,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   const uint32_t classes = notifications_classes(c->s); /* before the position, which is stored first */
   add(b, "dw_process:%llu\r\ndw_event_classes:%u\r\ndw_events_from:%llu\r\n",
       (unsigned long long)notifications_process(c->s), classes, (unsigned long long)notifications_from(c->s));
-  add(b, "dw_router_protocol:6\r\n");                         /* see struct node_facts in router/router.h */
+  add(b, "dw_router_protocol:7\r\n");                         /* see struct node_facts in router/router.h */
   add(b, "dw_node_ids:%llu", (unsigned long long)s->node_id); /* then its followers, also the disconnected ones */
   for (uint32_t i = 0; i < s->follower_count; i++) add(b, ",%llu", (unsigned long long)s->followers[i].node_id);
   add(b, "\r\ndw_token_reach_ms:%llu\r\ndw_epoch_starts:", (unsigned long long)s->token_reach_ms); /* for routers */
