@@ -25,7 +25,7 @@ def machine(programs):
     root = Path(tempfile.mkdtemp(dir=WORK))
     for name in ("bin", "tests/unit", "tests/support"):
         (root / name).mkdir(parents=True)
-    for name in ("dw", "tests/run.sh", "tests/support/cache.py", "tests/support/tsan.supp"):
+    for name in ("dw", "tests/run.sh", "tests/support/activity.py", "tests/support/cache.py", "tests/support/tsan.supp"):
         shutil.copy(SOURCE / name, root / name)
     shutil.copytree(SOURCE / "tests/runner", root / "tests/runner")
     for name in SHELL_TOOLS:

@@ -8,23 +8,10 @@ import sys
 import time
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
+from activity import busy_s, have_worked, process_tree, sample_threads  # noqa: E402
+
 DEADLOCK_S = float(os.environ.get("DW_DEADLOCK_SECONDS", "60"))
-IDLE_SHARE = 0.1  # of one CPU; timers and heartbeats go on during a deadlock
-
-
-def process_tree(pid):
-    tree = [pid]
-    for parent in tree:
-        with contextlib.suppress(OSError):
-            for task in Path(f"/proc/{parent}/task").iterdir():
-                tree += map(int, (task / "children").read_text().split())
-    return tree
-
-
-def busy_s(task):
-    """The time for which a thread has run or has waited for a CPU."""
-    ran_ns, waited_ns, _ = (task / "schedstat").read_text().split()
-    return (int(ran_ns) + int(waited_ns)) / 1e9
 
 
 class Watchdog:
@@ -36,24 +23,22 @@ class Watchdog:
         self.began = self.checked = self.moved = time.monotonic()
         self.main, self.threads = {}, {}
 
-    def sample(self):
-        """Returns the busy time of the test's main threads (Check forks for each case), and of all threads."""
-        main, threads = {}, {}
+    def sample_main_threads(self):
+        """Returns the busy time of the test's main threads. Check forks for each case."""
+        main = {}
         for pid in process_tree(self.pid):
             with contextlib.suppress(OSError):
-                threads.update({task: busy_s(task) for task in Path(f"/proc/{pid}/task").iterdir()})
                 if os.readlink(f"/proc/{pid}/exe") == os.readlink(f"/proc/{self.pid}/exe"):
                     main[pid] = busy_s(Path(f"/proc/{pid}"))
-        return main, threads
+        return main
 
     def check(self):
         """Returns why the test must be ended, or None."""
         now = time.monotonic()
         if now < self.checked + DEADLOCK_S / 12:
             return None
-        main, threads = self.sample()
-        busy = sum(seconds - self.threads.get(task, 0) for task, seconds in threads.items())
-        if self.test.is_script or not main or main != self.main or busy > IDLE_SHARE * (now - self.checked):
+        main, threads = self.sample_main_threads(), sample_threads(self.pid)
+        if self.test.is_script or not main or main != self.main or have_worked(self.threads, threads, now - self.checked):
             self.moved = now
         self.checked, self.main, self.threads = now, main, threads
         if now > self.moved + DEADLOCK_S:

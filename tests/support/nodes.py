@@ -14,6 +14,7 @@ import base64
 import contextlib
 import functools
 import glob
+import io
 import json
 import os
 import pathlib
@@ -24,7 +25,7 @@ import ssl
 import subprocess
 import time
 
-from processes import HOST, PATIENCE_S, await_, eventually, fetch, free_ports
+from processes import HOST, PATIENCE_S, PatientReader, await_, eventually, fetch, free_ports
 
 # With the product's defaults, a busy machine could disconnect a follower or abort a script.
 PATIENT = {"--peer-timeout": "60s", "--script-timeout": "30s"}
@@ -139,7 +140,7 @@ class Client(contextlib.AbstractContextManager):
                 os.close(path)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname=HOST)
-        self.file = self.socket.makefile("rb")
+        self.file = io.BufferedReader(PatientReader(self.socket))
         if login:
             self.call("AUTH", *login)
 

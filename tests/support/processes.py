@@ -1,9 +1,11 @@
 """Runs programs for a test in a separate folder, stops them at the end, and prints their logs if the test fails."""
 
 import http.client
+import io
 import os
 import random
 import resource
+import select
 import shutil
 import signal
 import socket
@@ -12,8 +14,11 @@ import sys
 import tempfile
 import time
 
+from activity import have_worked, sample_threads
+
 HOST = "127.0.0.1"
 PATIENCE_S = 60
+BUSY_PATIENCE_S, SAMPLE_S = 300, 2
 HELD_PORTS = 512
 CRASHES = {signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV}
 _held = []
@@ -46,14 +51,52 @@ def _cpu_seconds():
     return time.thread_time() + children.ru_utime + children.ru_stime
 
 
+def _may_wait_longer(began):
+    """A wait outlasts PATIENCE_S while the test's programs work, because a busy machine can give them a tenth of a CPU."""
+    waited_s = time.monotonic() - began
+    if not PATIENCE_S <= waited_s < BUSY_PATIENCE_S:
+        return waited_s < PATIENCE_S
+    before = sample_threads(os.getpid())
+    time.sleep(SAMPLE_S)
+    return have_worked(before, sample_threads(os.getpid()), SAMPLE_S)
+
+
+class PatientReader(io.RawIOBase):
+    """Reads from a socket. If its timeout is PATIENCE_S, a read waits as long as await_ does."""
+
+    def __init__(self, connection):
+        self.socket = connection
+
+    def readable(self):
+        return True
+
+    def has_input(self):
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        return bool(poll.poll(0))
+
+    def readinto(self, buffer):
+        began = time.monotonic()
+        while True:
+            try:
+                return self.socket.recv_into(buffer)
+            except BlockingIOError:
+                return None
+            except TimeoutError:
+                # The server may be idle because it has just replied.
+                if self.socket.gettimeout() != PATIENCE_S or not (_may_wait_longer(began) or self.has_input()):
+                    raise
+
+
 def await_(what, condition):
     """A condition that starts a program is polled less often, so that waiting takes about a fifth of a CPU at most."""
-    until = time.monotonic() + PATIENCE_S
+    began = time.monotonic()
     while True:
+        is_last_try = not _may_wait_longer(began)
         cpu_before = _cpu_seconds()
         if seen := condition():
             return seen
-        if time.monotonic() > until:
+        if is_last_try:
             sys.exit(f"waited in vain: {what}")
         time.sleep(min(max(0.02, 4 * (_cpu_seconds() - cpu_before)), 0.2))
 

@@ -1,13 +1,17 @@
-"""A scene notices each crash of a daemon, and leaves none running. Takes SOURCE_DIR BUILD_DIR."""
+"""A scene notices each crash of a daemon, leaves none running, and tells work from a hang. Takes SOURCE_DIR BUILD_DIR."""
 
 import contextlib
 import os
 import resource
 import signal
+import socket
 import sys
+import threading
+import time
+from unittest import mock
 
-from nodes import Node, execute
-from processes import Processes
+from nodes import Client, Node, execute
+from processes import HOST, Processes, await_
 from scenes import BUILD, SOURCE, play, says
 
 
@@ -40,4 +44,44 @@ def a_terminated_script_ends_its_daemons():
             raise AssertionError(f"the daemon has survived {number.name}")
 
 
-play(a_crash_that_nobody_notices_fails_the_scene, a_frozen_node_can_be_stopped, a_terminated_script_ends_its_daemons)
+SHORT_S = 0.1
+short_patience = mock.patch.multiple("processes", PATIENCE_S=SHORT_S, SAMPLE_S=1)
+
+
+def start_computing(processes):
+    processes.run("busy", "sh", "-c", "while :; do :; done")
+
+
+def expect_both_waits_to_time_out():
+    with socket.create_server((HOST, 0)) as silent, Client(silent.getsockname()[1], timeout_s=SHORT_S) as client:
+        for wait, error in (client.reply, TimeoutError), (lambda: await_("nothing", lambda: False), SystemExit):
+            with contextlib.suppress(error):
+                wait()
+                raise AssertionError("the wait has succeeded")
+
+
+@short_patience
+def a_wait_goes_on_while_a_program_works(processes):
+    start_computing(processes)
+    end = time.monotonic() + 2
+    await_("the end", lambda: time.monotonic() > end)
+    with socket.create_server((HOST, 0)) as server, Client(server.getsockname()[1], timeout_s=SHORT_S) as client:
+        threading.Timer(2, server.accept()[0].sendall, [b"+late\r\n"]).start()
+        assert client.reply() == "late"
+
+
+@short_patience
+def a_wait_ends_when_nothing_works():
+    with mock.patch("processes.BUSY_PATIENCE_S", float("inf")):
+        expect_both_waits_to_time_out()
+
+
+@short_patience
+def a_wait_ends_although_a_program_works_for_ever(processes):
+    start_computing(processes)
+    with mock.patch("processes.BUSY_PATIENCE_S", 2 * SHORT_S):
+        expect_both_waits_to_time_out()
+
+
+play(a_crash_that_nobody_notices_fails_the_scene, a_frozen_node_can_be_stopped, a_terminated_script_ends_its_daemons,
+     a_wait_goes_on_while_a_program_works, a_wait_ends_when_nothing_works, a_wait_ends_although_a_program_works_for_ever)
