@@ -1,16 +1,25 @@
 """Tells processes that work from processes that hang, by the time for which their threads run or wait for a CPU."""
 
 import contextlib
+import threading
 from pathlib import Path
 
 IDLE_SHARE = 0.1  # of one CPU; timers and heartbeats go on during a deadlock
 
 
+def tasks_of(pid):
+    """Returns the /proc directory of each thread. A thread may end at any time, and its files then cannot be read."""
+    try:
+        return list(Path(f"/proc/{pid}/task").iterdir())
+    except OSError:
+        return []
+
+
 def process_tree(pid):
     tree = [pid]
     for parent in tree:
-        with contextlib.suppress(OSError):
-            for task in Path(f"/proc/{parent}/task").iterdir():
+        for task in tasks_of(parent):
+            with contextlib.suppress(OSError):
                 tree += map(int, (task / "children").read_text().split())
     return tree
 
@@ -22,14 +31,15 @@ def busy_s(task):
 
 
 def sample_threads(pid):
-    """Returns the busy time of each thread of a process and its descendants."""
+    """Returns the busy time of each thread of a process and its descendants, except the calling thread."""
     threads = {}
-    for process in process_tree(pid):
-        with contextlib.suppress(OSError):
-            threads.update({task: busy_s(task) for task in Path(f"/proc/{process}/task").iterdir()})
+    for task in (task for process in process_tree(pid) for task in tasks_of(process)):
+        if int(task.name) != threading.get_native_id():
+            with contextlib.suppress(OSError):
+                threads[task] = busy_s(task)
     return threads
 
 
 def have_worked(before, after, seconds):
-    """Compares two results of sample_threads that were taken `seconds` apart."""
+    """Returns whether the threads were busy for more than IDLE_SHARE of the `seconds` between two samples."""
     return sum(busy - before.get(task, 0) for task, busy in after.items()) > IDLE_SHARE * seconds

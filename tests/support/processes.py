@@ -18,7 +18,8 @@ from activity import have_worked, sample_threads
 
 HOST = "127.0.0.1"
 PATIENCE_S = 60
-BUSY_PATIENCE_S, SAMPLE_S = 300, 2
+BUSY_PATIENCE_S = 300  # on an overloaded machine, a daemon may get only a tenth of a CPU
+SAMPLE_S = 5  # longer than a daemon's usual pauses in its work
 HELD_PORTS = 512
 CRASHES = {signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV}
 _held = []
@@ -52,7 +53,7 @@ def _cpu_seconds():
 
 
 def _may_wait_longer(began):
-    """A wait outlasts PATIENCE_S while the test's programs work, because a busy machine can give them a tenth of a CPU."""
+    """After PATIENCE_S, this watches the script's processes for SAMPLE_S, and returns whether they still work."""
     waited_s = time.monotonic() - began
     if not PATIENCE_S <= waited_s < BUSY_PATIENCE_S:
         return waited_s < PATIENCE_S
@@ -83,7 +84,7 @@ class PatientReader(io.RawIOBase):
             except BlockingIOError:
                 return None
             except TimeoutError:
-                # The server may be idle because it has just replied.
+                # The reply may have arrived during the sample.
                 if self.socket.gettimeout() != PATIENCE_S or not (_may_wait_longer(began) or self.has_input()):
                     raise
 

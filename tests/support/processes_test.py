@@ -45,15 +45,23 @@ def a_terminated_script_ends_its_daemons():
 
 
 SHORT_S = 0.1
-short_patience = mock.patch.multiple("processes", PATIENCE_S=SHORT_S, SAMPLE_S=1)
+short_patience = mock.patch.multiple("processes", PATIENCE_S=SHORT_S, SAMPLE_S=2)
 
 
 def start_computing(processes):
     processes.run("busy", "sh", "-c", "while :; do :; done")
 
 
+@contextlib.contextmanager
+def connected_pair():
+    """Yields a Client with the short timeout, and the server's end of its connection."""
+    with socket.create_server((HOST, 0)) as listener, Client(listener.getsockname()[1]) as client, listener.accept()[0] as server:
+        client.socket.settimeout(SHORT_S)
+        yield client, server
+
+
 def expect_both_waits_to_time_out():
-    with socket.create_server((HOST, 0)) as silent, Client(silent.getsockname()[1], timeout_s=SHORT_S) as client:
+    with connected_pair() as (client, _):
         for wait, error in (client.reply, TimeoutError), (lambda: await_("nothing", lambda: False), SystemExit):
             with contextlib.suppress(error):
                 wait()
@@ -63,10 +71,16 @@ def expect_both_waits_to_time_out():
 @short_patience
 def a_wait_goes_on_while_a_program_works(processes):
     start_computing(processes)
-    end = time.monotonic() + 2
+    end = time.monotonic() + 3
     await_("the end", lambda: time.monotonic() > end)
-    with socket.create_server((HOST, 0)) as server, Client(server.getsockname()[1], timeout_s=SHORT_S) as client:
-        threading.Timer(2, server.accept()[0].sendall, [b"+late\r\n"]).start()
+    with connected_pair() as (client, server):
+        threading.Timer(3, server.sendall, [b"+late\r\n"]).start()
+        assert client.reply() == "late"
+
+
+@short_patience
+def a_reply_during_an_idle_sample_is_read():
+    with connected_pair() as (client, server), mock.patch("processes.have_worked", lambda *_: server.sendall(b"+late\r\n")):
         assert client.reply() == "late"
 
 
@@ -77,11 +91,12 @@ def a_wait_ends_when_nothing_works():
 
 
 @short_patience
-def a_wait_ends_although_a_program_works_for_ever(processes):
+def a_wait_ends_although_a_program_works_forever(processes):
     start_computing(processes)
     with mock.patch("processes.BUSY_PATIENCE_S", 2 * SHORT_S):
         expect_both_waits_to_time_out()
 
 
 play(a_crash_that_nobody_notices_fails_the_scene, a_frozen_node_can_be_stopped, a_terminated_script_ends_its_daemons,
-     a_wait_goes_on_while_a_program_works, a_wait_ends_when_nothing_works, a_wait_ends_although_a_program_works_for_ever)
+     a_wait_goes_on_while_a_program_works, a_reply_during_an_idle_sample_is_read, a_wait_ends_when_nothing_works,
+     a_wait_ends_although_a_program_works_forever)

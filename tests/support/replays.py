@@ -7,7 +7,7 @@ import socket
 import socketserver
 import threading
 
-from nodes import HOST, dabbawal
+from nodes import HOST, dabbawal, patiently
 from processes import await_
 
 
@@ -45,7 +45,7 @@ def diverge(old, new, write):
 
 def fail_over(old, new):
     """Both nodes must have stopped. Returns the old primary's diverged file."""
-    dabbawal("promote", new.start().resp, "--force")
+    dabbawal("promote", new.start().resp, "--force", *patiently(new))
     old.start("--node-id", 1, "--primary", new.listen, "--auto-rejoin")
     new.set("rejoined", 1)
     await_("the rejoin", lambda: old.ask("GET", "rejoined") == "1")

@@ -2,6 +2,7 @@
 # test: asan coverage lua seconds=120
 
 import contextlib
+import functools
 import itertools
 import json
 import random
@@ -12,12 +13,14 @@ import types
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 from markers import Markers, await_complete, erase
-from nodes import dabbawal
+from nodes import PATIENT, Node, dabbawal
 from processes import await_
 from replays import diverge, fail_over, relay_to, replay_without_tokens
 from scenes import play, says
 
 FEATURE = "rebuilt-collections"
+# With a sanitizer on an overloaded machine, one of these commands can take over a minute.
+VERY_PATIENT = {**PATIENT, "--ack-timeout": "5m", "--script-timeout": "60s"}
 
 
 def heavy(count):
@@ -82,7 +85,7 @@ def a_rebuilt_set_is_whole_on_followers_and_in_the_feed(primary, follower):
 
 def a_removal_may_exceed_the_size_of_a_commit(node):
     members = heavy(1400)
-    add(node.start("--ack-timeout", "60s"), "ZADD", "z", members)
+    add(node.start(), "ZADD", "z", members)
     assert node.call("ZREMRANGEBYRANK", "z", 1, -2) == 1398
     assert node.call("ZRANGE", "z", 0, -1) == sorted(node.call("ZRANDMEMBER", "z", 9)) == [members[0], members[-1]]
 
@@ -121,7 +124,7 @@ def a_replay_repeats_a_rebuild_and_an_erasure_finds_both_copies(old, new):
 def a_replay_repeats_long_commands_whose_parts_were_replicated(old, new):
     markers, members = Markers(), heavy(330)
     kept = sorted([*members[300:], markers["kept"]])
-    add(old.start("--node-id", 1, "--zstd-level", 0, "--ack-timeout", "60s"), "SADD", "s", members[:300])
+    add(old.start("--node-id", 1, "--zstd-level", 0), "SADD", "s", members[:300])
     old.call("SADD", "s", *kept)
     with relay_to(types.SimpleNamespace(resp=old.listen), b"the last commit", new.kill) as address, old.connect() as client:
         new.start("--node-id", 2, "--primary", address)
@@ -166,7 +169,7 @@ def an_erasure_finds_the_earlier_copy_of_a_renamed_list(node):
 
 def waiters_with_tokens_keep_their_order(node):
     elements, counts = heavy(700), (340, 1, 340, 1)
-    add(node.start("--ack-timeout", "60s"), "RPUSH", "source", elements)
+    add(node.start(), "RPUSH", "source", elements)
     with contextlib.ExitStack() as stack:
         clients = []
         for count in counts:
@@ -181,4 +184,4 @@ play(a_replay_repeats_long_commands_whose_parts_were_replicated, a_change_that_c
      waiters_with_tokens_keep_their_order, an_erasure_finds_the_earlier_copy_of_a_renamed_list,
      removals_by_scan_match_a_model, ordered_reads_see_the_changes_of_their_transaction, a_crash_leaves_the_old_list,
      a_rebuilt_set_is_whole_on_followers_and_in_the_feed, a_removal_may_exceed_the_size_of_a_commit,
-     a_replay_repeats_a_rebuild_and_an_erasure_finds_both_copies)
+     a_replay_repeats_a_rebuild_and_an_erasure_finds_both_copies, kind=functools.partial(Node, defaults=VERY_PATIENT))
