@@ -7,7 +7,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_a_write, await_complete, erase, report
+from markers import Markers, archive_a_write, await_complete, erase, report
 from nodes import dabbawal, tool
 from processes import await_, eventually
 from scenes import play, says
@@ -89,6 +89,20 @@ def erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated(node, n
     eventually("the repetition", lambda: lost_erasures(node), lambda lost: lost == ([first], ["note"]))
 
 
+def a_second_erasure_purges_a_key_that_no_longer_exists(node):
+    """This is the manual's remedy for data that an earlier release has logged after an erasure."""
+    markers = Markers()
+    node.start().call("SADD", markers["key"], "first")
+    erase(node, markers["key"])
+    await_complete(node)
+    node.call("SADD", markers["key"], markers["member"])
+    node.call("DEL", markers["key"])
+    await_("the member in the log", lambda: {"key", "member"} in markers.find(node.dir).values())
+    erase(node, markers["key"])
+    await_complete(node, 2)
+    assert not (found := markers.find(node.dir)), found
+
+
 def link_one_way(source, puller):
     for node, name in ((source, "source"), (puller, "puller")):
         dabbawal("merge", "name", node.start().resp, name)
@@ -116,5 +130,5 @@ def a_forgotten_cluster_is_named(source, puller):
 
 
 play(the_archives_of_other_nodes_are_named_as_not_checked, a_backup_is_due_after_a_purge, a_backup_is_due_after_the_store_is_encrypted,
-     a_cluster_that_only_pulls_is_named, a_forgotten_cluster_is_named,
+     a_cluster_that_only_pulls_is_named, a_forgotten_cluster_is_named, a_second_erasure_purges_a_key_that_no_longer_exists,
      erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated)
