@@ -38,13 +38,9 @@ class ResettingRelay(Relay):
 class EarlierRelease(Relay):
     """Makes the node look like one that reports neither gaps nor its classes of events."""
 
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 20):
-                data = re.sub(rb"dw(_process:|_event_classes:)", rb"xx\1", data)
-                target.sendall(re.sub(rb"(?<=dw_router_protocol:)\d+", lambda version: b"3".zfill(len(version[0])), data))
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_WR)
+    def rewrite(self, data, _source, _target):
+        data = re.sub(rb"dw(_process:|_event_classes:)", rb"xx\1", data)
+        return re.sub(rb"(?<=dw_router_protocol:)\d+", lambda version: b"3".zfill(len(version[0])), data)
 
 
 class PortSharingRelay(Relay):
@@ -52,15 +48,11 @@ class PortSharingRelay(Relay):
 
     has_replaced = False
 
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            relay_address, router_address = ("+{}:{}".format(*end).encode() for end in (source.getsockname(), target.getpeername()))
-            while data := source.recv(1 << 20):
-                if relay_address in data:
-                    self.has_replaced = True
-                target.sendall(data.replace(relay_address, router_address))
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_WR)
+    def rewrite(self, data, source, target):
+        relay_address, router_address = ("+{}:{}".format(*end).encode() for end in (source.getsockname(), target.getpeername()))
+        if relay_address in data:
+            self.has_replaced = True
+        return data.replace(relay_address, router_address)
 
 
 class StallingRelay(DelayingRelay):

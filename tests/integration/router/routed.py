@@ -54,9 +54,13 @@ class Relay:
             while data := source.recv(1 << 20):
                 self.look_for_word(source, data)
                 if target is not self.muted:
-                    target.sendall(data)
+                    target.sendall(self.rewrite(data, source, target))
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
+
+    def rewrite(self, data, _source, _target):
+        """Returns the bytes to forward. A subclass can change them."""
+        return data
 
     def look_for_word(self, source, data):
         if self.word and self.word in data:
