@@ -100,7 +100,7 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   r->v.point.wanted |= r->v.point.waiting_since_ms != 0; /* reads that have stopped waiting do not ask */
   restore_primary_seen(&r->restore, (size_t)index, r->v.now_ms);
   r->v.primary = index;
-  /* An earlier release reports no process ID, so any failed probe counts as a restart. */
+  /* Some earlier releases report no process ID. For such a node, any failed probe counts as a restart. */
   const bool same_process = n->process ? n->process == r->primary_process : was_up;
   r->primary_term += !same_epoch || !same_process;
   r->primary_process = n->process;

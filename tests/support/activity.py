@@ -1,4 +1,4 @@
-"""Tells processes that work from processes that hang, by the time for which their threads run or wait for a CPU."""
+"""Decides whether processes are working or hung. It measures how long their threads run or wait for a CPU."""
 
 import contextlib
 import threading
