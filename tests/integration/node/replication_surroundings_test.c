@@ -173,10 +173,10 @@ static int log_without_stderr(void) {
   dw_engine *e;
   dw_options_init(&o);
   if (dw_open("data", &o, &e)) return 1;
-  close(STDERR_FILENO);
-  int fd = open("data/store-000001/LOCK", O_RDWR | O_CLOEXEC);
-  if (fd != STDERR_FILENO) return 2;
-  if (grown(e, fd)) return 3;
+  /* dup3 replaces stderr in one step. After a close, one of the engine's threads could take the number first. */
+  const int fd = open("data/store-000001/LOCK", O_RDWR | O_CLOEXEC);
+  if (fd < 0 || dup3(fd, STDERR_FILENO, O_CLOEXEC) < 0 || close(fd)) return 2;
+  if (grown(e, STDERR_FILENO)) return 3;
   if (engine_log_lost(e) == 0) return 4;
   if (dw_close(e)) return 5;
   if (!freopen("log", "ae", stderr) || dw_open("data", &o, &e)) return 6;
