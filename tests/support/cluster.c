@@ -14,6 +14,13 @@
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
+static bool prints_log;
+
+/* A node's thread must not call getenv, because a test may call setenv at the same time. */
+__attribute__((constructor)) static void read_environment(void) {
+  prints_log = getenv("DW_TEST_LOG") != NULL;
+}
+
 static void on_line(void *arg, dw_log_level level, const char *line) {
   struct cluster_node *n = arg;
   size_t len = strlen(line);
@@ -28,8 +35,7 @@ static void on_line(void *arg, dw_log_level level, const char *line) {
   n->log[n->log_n++] = '\n';
   n->log[n->log_n] = 0;
   pthread_mutex_unlock(&n->log_mu);
-  if (getenv("DW_TEST_LOG"))
-    fprintf(stderr, "[%llu node %d %d] %s\n", (unsigned long long)now_ms(), n->number, level, line);
+  if (prints_log) fprintf(stderr, "[%llu node %d %d] %s\n", (unsigned long long)now_ms(), n->number, level, line);
 }
 
 void cluster_init(struct cluster *c) {

@@ -496,6 +496,9 @@ START_TEST(a_running_primary_is_repaired_from_a_follower_while_it_writes) {
   flip_block(path, 4096 + 30000);
   fill(p, 0, 500, 400);
   await_status(p, "a repaired segment", repaired, 1);
+  log_dir(p, path); /* that repair may have ended before the second block was damaged */
+  AWAIT("an undamaged log",
+        wal_inspect(env_posix(), path, &(struct wal_inspect){0}, &(struct wal_inspect_report){0}) == DW_OK);
   fill(p, 0, 100, 400);
   await_same(p, f1);
   assert_equal_logs(p, f1);

@@ -17,7 +17,19 @@ static int count_blocks(const char *path, const struct stat *st, int type, struc
   return 0;
 }
 
+/* With less than 1 GiB free, the engine would create a reserve of 2 MiB. */
+static int report_ample_space(struct env *env, const char *path, struct env_space *out) {
+  const int rc = env_posix()->ops->disk_space(env, path, out);
+  out->free_bytes = out->total_bytes = 1ull << 36;
+  return rc;
+}
+
 START_TEST(an_empty_engine_takes_less_than_a_megabyte_of_disk) {
+  static struct env_ops ops;
+  static struct env env = {&ops};
+  ops = *env_posix()->ops;
+  ops.disk_space = report_ample_space;
+  config.env = &env;
   dw_options_init(&options);
   open_engine();
   blocks = 0;

@@ -3,6 +3,8 @@
 #include <dirent.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "engine/store/store.h"
 #include "wal/base/thread_pool.h"
@@ -26,19 +28,25 @@ static void run(void *arg) {
 
 #define HANGING 20
 static struct work work[HANGING + 1];
-static unsigned before;
 
+/* Counts the pool's threads by their names. */
 static unsigned threads(void) {
   unsigned n = 0;
   DIR *d = opendir("/proc/self/task");
   ck_assert_ptr_nonnull(d);
-  for (struct dirent *e; (e = readdir(d));) n += e->d_name[0] != '.';
+  for (struct dirent *e; (e = readdir(d));) {
+    char path[300], name[32];
+    snprintf(path, sizeof path, "/proc/self/task/%s/comm", e->d_name);
+    FILE *comm = e->d_name[0] == '.' ? NULL : fopen(path, "re");
+    if (!comm) continue;
+    n += fgets(name, sizeof name, comm) && strncmp(name, "dw-", 3) == 0;
+    fclose(comm);
+  }
   closedir(d);
   return n;
 }
 
 static void setup(void) {
-  before = threads();
   for (size_t i = 0; i <= HANGING; i++) {
     work[i] = (struct work){.job = {.run = run, .arg = &work[i]}};
     pthread_mutex_init(&work[i].gate, NULL);
@@ -121,9 +129,9 @@ START_TEST(the_last_one_to_leave_ends_the_threads) {
   AWAIT("the job", atomic_load(&work[0].ended) == 1);
   thread_pool_cancel(&work[0].job);
   thread_pool_release();
-  ck_assert_uint_gt(threads(), before);
+  AWAIT("a remaining thread", threads() > 0); /* a new thread names itself */
   thread_pool_release();
-  AWAIT("their end", threads() == before); /* a thread that was joined may be listed for a moment */
+  AWAIT("their end", threads() == 0); /* a thread that was joined may be listed for a moment */
   ck_assert_int_eq(thread_pool_acquire(store_thread_uncounted), DW_OK);
   thread_pool_schedule(&work[1].job);
   AWAIT("a new one", atomic_load(&work[1].ended) == 1);
