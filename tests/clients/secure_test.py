@@ -6,7 +6,6 @@ usage: secure_test.py SOURCE_DIR BUILD_DIR
 # test: npm
 
 import contextlib
-import json
 import os
 import pty
 import select
@@ -75,8 +74,7 @@ def is_served(connection):
 
 
 def on_record(node, event, via):
-    whole = (json.loads(line) for line in read(f"{node.dir}/audit.log").split("\n")[:-1])
-    return [e for e in whole if e["event"] == event and e.get("via") == via]
+    return [e for e in node.audit_entries() if e["event"] == event and e.get("via") == via]
 
 
 def first_users_come_by_the_local_socket(primary, follower):
@@ -111,7 +109,7 @@ def curl_logs_in(node):
     says(node.curl("/status", holder="certs/node-n2"), "status 401")
     says(node.curl("/status", "-u", "watch secret:watch"), "status 401")  # the wrong way round
     await_("both refusals on record", lambda: len(on_record(node, "log-in-refused", "http")) == 2)
-    assert [e["user"] for e in on_record(node, "log-in-refused", "http")] == ["watch", "(unknown)"], read(f"{node.dir}/audit.log")
+    assert [e["user"] for e in on_record(node, "log-in-refused", "http")] == ["watch", "(unknown)"], node.audit_log()
 
 
 def bad_certificates_are_sentences(node):

@@ -90,8 +90,7 @@ class Test(Processes):
         print(f"{len(self.acknowledged)} writes were acknowledged during the change, and all nodes have them")
 
     def on_record(self, n, text):
-        with open(f"{n.dir}/audit.log") as f:
-            return any('"tls-refused"' in line and text in line for line in f)
+        return any('"tls-refused"' in line and text in line for line in n.audit_log().splitlines())
 
     def replace(self, primary, n):
         dabbawal("certs", "revoke", "node", "db3", "--dir", self.certs)

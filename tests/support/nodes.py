@@ -332,6 +332,15 @@ class Node(RespServer):
         """A node with --log-file, or a --log-level above info, needs start(wait=False)."""
         return " ready role=" in self.log()[self.log_start:]
 
+    def audit_log(self):
+        """Returns the complete lines as one text. A background thread creates the file and writes it."""
+        path = pathlib.Path(self.dir, "audit.log")
+        text = path.read_text(errors="replace") if path.exists() else ""
+        return text[:text.rfind("\n") + 1]
+
+    def audit_entries(self):
+        return [json.loads(line) for line in self.audit_log().split("\n")[:-1]]
+
     def admin(self, *words):
         """Like `call`, but through the local socket, which a node has if it has TLS or users."""
         local = f"{self.dir}/admin.sock"

@@ -89,15 +89,15 @@ def over_tls(p):
     url, data, certs = f"file://{p.dir}/bases", f"{p.dir}/closed", f"{p.dir}/certs"
     for words in (["init"], ["node", "one", HOST], ["client", "keeper"], ["client", "shop"]):
         dabbawal("certs", *words, "--dir", certs)
-    port = Node(p, "closed").start("--tls-dir", f"{certs}/node-one").resp
+    node = Node(p, "closed").start("--tls-dir", f"{certs}/node-one")
+    port = node.resp
     dabbawal("user", "add", data, "keeper", "admin", "--no-password")
     dabbawal("user", "add", data, "shop", "read,write", "--no-password")
     assert "NOPERM" in dabbawal("backup", url, "--from", port, "--tls-dir", f"{certs}/client-shop", code=1)
     assert not os.path.exists(f"{p.dir}/bases")
     assert "base of LSN" in dabbawal("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
     assert "which matches its manifest" in dabbawal("archive", "drill", url, "--temp", p.dir)
-    audit = pathlib.Path(f"{data}/audit.log")  # a thread of its own writes it
-    await_("the backup in the audit log", lambda: re.search('"keeper".*backup|backup.*"keeper"', audit.read_text(), re.I))
+    await_("the backup in the audit log", lambda: re.search('"keeper".*backup|backup.*"keeper"', node.audit_log(), re.I))
 
 
 def alert_rules(p):

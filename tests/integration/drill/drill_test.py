@@ -30,7 +30,7 @@ def command(node, *words):
 
 
 def audited(node, text):
-    await_(f"'{text}' in the audit log of {node.name}", lambda: text in pathlib.Path(f"{node.name}/audit.log").read_text())
+    await_(f"'{text}' in the audit log of {node.name}", lambda: text in node.audit_log())
 
 
 def start_regions(nodes, regions, *flags, own=lambda node: ()):
@@ -126,7 +126,7 @@ def a_switchover_without_etcd(n1, n2, processes):
     assert "no member is in the region c" in dabbawal("drill", "region", n1.address, "c", code=REFUSED)
     assert "cannot create" in dabbawal("drill", *failover, "--report=missing/report", code=2)
     assert "--deadline" in dabbawal("drill", *failover, "--hold=1m", code=2)
-    assert n1.status()["epoch"] == epoch and "dw.drill" not in pathlib.Path("n1/audit.log").read_text()
+    assert n1.status()["epoch"] == epoch and "dw.drill" not in await_("the audit log", n1.audit_log)
 
     for words in ("START", "a b", 1000), ("START", "a", 0), ("START", "a", 3600001), ("START", "a", 1, "x"), ("END", "a", "b"):
         assert command(n1, "DW.DRILL", *words).startswith("ERR"), words

@@ -162,7 +162,7 @@ def all_markers_are_in_plain_files_until_they_are_erased(old, primary, remote, r
     assert s.m["local prefix"] not in str(primary.redis.execute_command("SLOWLOG", "GET", -1))
     says(refusal(primary.redis, *s.popped), "its reply was not stored")
     says(dabbawal("diverged", "show", next(pathlib.Path(old.dir).glob("diverged/*.blocks"))), "evidence")
-    assert all(erasure in pathlib.Path(primary.dir, "audit.log").read_text() for erasure in s.ids[:3])
+    await_("the audit entries", lambda: all(erasure in primary.audit_log() for erasure in s.ids[:3]))
     s.restore_early()
 
     manifests = {str(p.relative_to(s.archive)) for p in pathlib.Path(s.archive).glob("*/base/*") if p.is_file()}

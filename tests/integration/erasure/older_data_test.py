@@ -89,7 +89,7 @@ def the_store_has_an_erasure_that_the_log_has_lost(node):
 
 def the_archive_has_the_erasure(node):
     archive = pathlib.Path(node.processes.dir, "archive")
-    node.start("--archive", f"file://{archive}", "--archive-interval", "50ms").set("customer:2", "old")
+    node.await_archived(node.start(*archive_flags(node)).set("customer:2", "old"))  # so that the copy records its archive
     erasure = erase(copy_and_restart(node), "--prefix", "customer")
     await_complete(node)
 

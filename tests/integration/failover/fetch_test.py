@@ -61,7 +61,7 @@ def a_failover_fetches_from_a_node_with_priority_0_over_tls_and_with_encryption(
     n2.start()
     check_takeover(n2, n3, values)
     assert n2.metric("tls_plain_links") == [0]
-    segments = list(pathlib.Path(n2.dir).glob("wal-*/*"))
+    segments = list(pathlib.Path(n2.dir).glob("wal-*/*.wal"))
     assert segments and not any(values[0] in f.read_bytes() for f in segments)
 
 

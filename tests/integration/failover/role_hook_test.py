@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Etcd, dabbawal, run, start_cluster, tool
+from nodes import Etcd, attempt, dabbawal, run, start_cluster, tool
 from processes import await_, eventually
 from scenes import SOURCE, doctor, play, refusal, says
 
@@ -23,7 +23,7 @@ def recorder(node):
 
 
 def read(path):
-    return pathlib.Path(path).read_text() if os.path.exists(path) else ""
+    return attempt(pathlib.Path(path).read_text) or ""
 
 
 def await_events(node, *expected):
@@ -38,8 +38,7 @@ def await_events(node, *expected):
 def audited(node, event, what):
     """Awaits a line of the audit log, and returns its `why`."""
     def find():
-        lines = [json.loads(line) for line in read(f"{node.dir}/audit.log").split("\n")[:-1]]
-        return next((line["why"] for line in lines if line["event"] == event and line["what"] == what), None)
+        return next((line["why"] for line in node.audit_entries() if line["event"] == event and line["what"] == what), None)
     return await_(f"{event} {what} in the audit log of {node.name}", find)
 
 

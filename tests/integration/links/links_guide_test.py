@@ -186,9 +186,8 @@ def conflicts_of_any_bytes_are_listed_within_the_users_patterns(a, b):
         says(refusal(clerk, *words).lower(), "permission")
     clerk.execute_command("DW.CONFLICTS", "RESTORE", shop["id"])
     assert root.mget("shop:1", "hr:1") == [a.name.encode() * 500, b.name.encode() * 500]
-    audit = pathlib.Path(f"{a.dir}/audit.log")
-    await_("the audit entry", lambda: re.search(rf"clerk.*dw.conflicts\|restore {shop['id']}\b", audit.read_text()))
-    says(audit.read_text(), "dw.merge|set profile: hash", "dw.link|pause peer")
+    await_("the audit entry", lambda: re.search(rf"clerk.*dw.conflicts\|restore {shop['id']}\b", a.audit_log()))
+    says(a.audit_log(), "dw.merge|set profile: hash", "dw.link|pause peer")
 
 
 play(the_guide_works_and_the_operator_sees_the_links, stock_resolvers_and_mistakes,

@@ -51,7 +51,10 @@ def await_cleanup(node, count):
 
 def appends_and_expiry_times_log_only_what_they_change(node):
     def logged():
-        return sum(len(path.read_bytes().rstrip(b"\0")) for path in pathlib.Path(node.dir).glob("wal-*/*.wal"))
+        node.freeze()  # an idle node trims its log
+        size = sum(len(path.read_bytes().rstrip(b"\0")) for path in pathlib.Path(node.dir).glob("wal-*/*.wal"))
+        node.thaw()
+        return size
 
     value = text(1, 3 << 20)  # it is split in several commits
     node.start().set("k", value)

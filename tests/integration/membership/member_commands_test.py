@@ -51,10 +51,7 @@ def audited(node, **fields):
     """Awaits a line of the audit log whose fields contain these texts. None stands for a field that is absent."""
     def matches(line):
         return all(name not in line if text is None else text in line.get(name, "") for name, text in fields.items())
-
-    def lines():
-        return [json.loads(line) for line in pathlib.Path(node.dir, "audit.log").read_text().split("\n")[:-1]]
-    await_(f"{fields} in the audit log", lambda: any(map(matches, lines())))
+    await_(f"{fields} in the audit log", lambda: any(map(matches, node.audit_entries())))
 
 
 def bad_input_changes_nothing(n1, old):
@@ -98,7 +95,7 @@ def bad_input_changes_nothing(n1, old):
     status = n1.status()
     assert (status["membership"]["version"], status["format"]) == (0, 1), status
     audited(n1, event="membership", what="dw.member|set n1 colour red")
-    assert "secret" not in pathlib.Path(n1.dir, "audit.log").read_text()
+    assert "secret" not in n1.audit_log()
 
 
 def one_node_grows_to_three(n1, n2, n3):

@@ -136,7 +136,7 @@ def bad_input_is_refused_and_changes_are_audited(n1):
     says(dabbawal("policy", "set", n1.resp, "", "priority=bulk", code=1), "already has 256")
     says(dabbawal("policy", "remove", n1.resp, "7"), "OK")
     assert len(json.loads(dabbawal("policy", "list", n1.resp, "--json"))) == n1.status()["policies"]["count"] == 255
-    await_("the audit entry", lambda: "dw.policy|remove prefix '7'" in pathlib.Path(n1.dir, "audit.log").read_text())
+    await_("the audit entry", lambda: "dw.policy|remove prefix '7'" in n1.audit_log())
 
 
 def a_user_has_a_policy_and_cannot_change_it(n1, n2):

@@ -148,7 +148,7 @@ def a_cascaded_copy_and_a_changed_audit_log_are_found(n1, n2, n3):
     n3.stop()
     fix("residency", "is in us", n1.resp)
     log = pathlib.Path(n1.dir, "audit.log")
-    await_("the audit entry", lambda: "cluster eu" in log.read_text())
+    await_("the audit entry", lambda: "cluster eu" in n1.audit_log())
     with log.open("r+b") as f:
         f.seek(log.read_bytes().index(b"cluster eu"))
         f.write(b"cluster us")

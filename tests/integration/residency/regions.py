@@ -1,5 +1,6 @@
 """Helpers for the tests in this folder: certificates with regions, and clients and nodes that use them."""
 
+import os
 import pathlib
 import sys
 
@@ -43,4 +44,4 @@ def contains(directory, marker):
             return path.is_file() and marker.encode() in path.read_bytes()
         except FileNotFoundError:
             return False
-    return any(has(path) for path in pathlib.Path(directory).rglob("*"))
+    return any(has(pathlib.Path(folder, name)) for folder, _, names in os.walk(directory) for name in names)

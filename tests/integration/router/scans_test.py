@@ -110,7 +110,7 @@ def a_user_without_script_does_not_fill_the_audit_log(processes):
     digest = node.admin("SCRIPT", "LOAD", "return 1")
     assert [router.call("EVALSHA", digest, 0) for _ in range(5)] == [1] * 5
     router.ask("KEYS", "*")
-    log = eventually("the last denial", pathlib.Path(node.dir, "audit.log").read_text, lambda text: '"what":"keys"' in text)
+    log = eventually("the last denial", node.audit_log, lambda text: '"what":"keys"' in text)
     assert log.count('"what":"script|show"') <= 1 + router.log().count("cannot use the node"), log
 
 

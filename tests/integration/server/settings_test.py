@@ -39,9 +39,7 @@ class Configured(Node):
             f.write(f"data = {self.dir}\nlisten = {self.listen}\nresp = {self.resp}\nhttp = {self.http}\n{lines}")
 
     def audit(self):
-        await_("an audit log", lambda: os.path.exists(f"{self.dir}/audit.log"))
-        with open(f"{self.dir}/audit.log") as f:
-            return f.read()
+        return await_("an audit log", self.audit_log)
 
     def hang_up(self, expected):
         before = self.log().count(expected)

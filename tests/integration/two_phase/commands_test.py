@@ -111,7 +111,7 @@ def refusals_and_operators(node, restored):
     forced = dabbawal("prepared", "resolve", node.resp, txn, "abort", "--force", "--json")
     assert json.loads(forced.splitlines()[-1]) == {"id": txn, "forced": "abort"}
     assert (restored.redis.get("k"), node.redis.get("k")) == (b"3", b"2")
-    await_("the audit entry", lambda: f"dw.force|abort {txn}" in pathlib.Path(f"{node.dir}/audit.log").read_text())
+    await_("the audit entry", lambda: f"dw.force|abort {txn}" in node.audit_log())
 
 
 @clock.controlled()
