@@ -51,7 +51,7 @@ def await_cleanup(node, count):
 
 def appends_and_expiry_times_log_only_what_they_change(node):
     def logged():
-        node.freeze()  # an idle node trims its log
+        node.freeze()  # otherwise a trim could remove a segment between the listing and the read
         size = sum(len(path.read_bytes().rstrip(b"\0")) for path in pathlib.Path(node.dir).glob("wal-*/*.wal"))
         node.thaw()
         return size

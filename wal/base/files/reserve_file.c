@@ -9,7 +9,8 @@
 #include "wal/base/status.h"
 
 /* Held from reading a file's size until truncating it. With an outdated size, a truncation would add a hole, and the
- * file would appear to hold space that it does not have. Files shrink rarely, so all engines share the mutex. */
+ * file would appear to hold space that it does not have. Files shrink rarely, so all engines share the mutex,
+ * although a truncation that hangs then also blocks the other engines' releases. */
 static pthread_mutex_t shrink_mu = PTHREAD_MUTEX_INITIALIZER;
 
 static void reset_in_child(void) {

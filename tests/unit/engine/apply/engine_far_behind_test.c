@@ -8,9 +8,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "engine/core/engine.h"
 #include "engine/apply/far_behind.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 
 #define S 1000000000ull
@@ -172,7 +174,8 @@ static int threads_at(int expected) {
     const int priority = getpriority(PRIO_PROCESS, (id_t)atoi(t->d_name));
     if (errno == ESRCH) continue;
     ours += strncmp(name, "rocksdb", 7) != 0;
-    if (strcmp(name, "dw-backlog\n") != 0) ck_assert_int_eq(priority, expected); /* it stays listed after its join */
+    /* Linux lists the joined backlog thread for a moment longer. */
+    if (priority != expected) AWAIT("the end of a thread with another priority", access(path, F_OK) != 0);
   }
   closedir(d);
   return ours;

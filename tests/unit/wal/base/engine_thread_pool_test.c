@@ -129,7 +129,7 @@ START_TEST(the_last_one_to_leave_ends_the_threads) {
   AWAIT("the job", atomic_load(&work[0].ended) == 1);
   thread_pool_cancel(&work[0].job);
   thread_pool_release();
-  AWAIT("a remaining thread", threads() > 0); /* a new thread names itself */
+  ck_assert_uint_gt(threads(), 0);
   thread_pool_release();
   AWAIT("their end", threads() == 0); /* a thread that was joined may be listed for a moment */
   ck_assert_int_eq(thread_pool_acquire(store_thread_uncounted), DW_OK);

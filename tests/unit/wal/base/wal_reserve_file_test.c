@@ -1,4 +1,4 @@
-/* Tests that concurrent changes of the reserve file do not undo each other. */
+/* Tests that concurrent changes never extend the reserve file with a hole. */
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -42,7 +42,7 @@ START_TEST(concurrent_releases_add_up) {
 }
 END_TEST
 
-START_TEST(a_failed_enlargement_does_not_undo_a_release) {
+START_TEST(the_rollback_of_a_failed_enlargement_does_not_extend_the_file) {
   struct fault_env *faults = fault_env_create(env_posix());
   reserve_file_grow(env_posix(), dir, 3 * BLOCK_BYTES);
   fault_env_meanwhile(faults, FAULT_ALLOCATE, 1, release_a_block, NULL);
@@ -58,7 +58,7 @@ int main(void) {
   TCase *t = tcase_create("concurrent changes");
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, concurrent_releases_add_up);
-  tcase_add_test(t, a_failed_enlargement_does_not_undo_a_release);
+  tcase_add_test(t, the_rollback_of_a_failed_enlargement_does_not_extend_the_file);
   suite_add_tcase(s, t);
   return check_main(s);
 }
