@@ -11,7 +11,7 @@ from clients import pause, resume
 from schedule import step
 from violations import DATA, need, verify
 from workloads import Catalogue
-from world import LINKED, PRIMARY, QUEUE, SHOP, WALLET
+from world import BACKUPS_KEPT_HOURS, LINKED, PRIMARY, QUEUE, SHOP, WALLET
 
 
 def switch_over_to(region, node):
@@ -73,7 +73,7 @@ def restored_data(region, *options):
 
 @step
 def upgrade(world, _region, _rng):
-    """upgrade.md, for both regions, from the last release."""
+    """upgrading.md, for both regions, from the last release."""
     for region in world.regions:
         for node in region.machines:
             node.programs = None
@@ -299,7 +299,7 @@ def rotate_keys(world, region, rng):
 def back_up(world, region, rng):
     """backup.md: the jobs for cron."""
     node, cluster = region.roles()[rng.choice((1, 2))], region.status()["cluster_id"]
-    region.insist("backup", region.archive, "--from", node.address, "--max-replay", 0, "--keep", "1h")
+    region.insist("backup", region.archive, "--from", node.address, "--max-replay", 0, "--keep", f"{BACKUPS_KEPT_HOURS}h")
     region.insist("archive", "verify", region.archive, "--cluster", cluster)
     region.insist("archive", "drill", region.archive, "--data", node.dir, "--temp", f"{world.dir}/disks")
 

@@ -10,30 +10,38 @@ from copies import differences, export
 from shop import BRIEF
 from violations import DATA, STATUS, WRITES, NotYet, need, verify
 from workloads import Sessions
-from world import LINKED, PRIMARY, QUEUE, SHOP, WALLET, Loss
+from world import BACKUPS_KEPT_HOURS, LINKED, PRIMARY, QUEUE, SHOP, WALLET, Loss
 
 KEPT_ROUNDS = 4
 IGNORED_FINDINGS = {"disk-soon-full"}  # the forecast is right: on these small disks, it would hide every other finding
 
 
+def alarms_of(node, status):
+    found = [f"{node.name}: {finding['what']}" for finding in status["findings"]
+             if finding["level"] != "note" and finding["finding"] not in IGNORED_FINDINGS]
+    verify(STATUS, not found or status["verdict"]["level"] != "ok", f"the verdict is OK despite {found}")
+    return found
+
+
 def alarms(region):
-    return [f"{node.name}: {finding['what']}" for node, status in region.statuses().items() for finding in status["findings"]
-            if finding["level"] != "note" and finding["finding"] not in IGNORED_FINDINGS]
+    return [alarm for node, status in region.statuses().items() for alarm in alarms_of(node, status)]
 
 
 def status_tells_the_truth(world, region):
     """Call this while a fault lasts. It waits until the region either works in full, or says that it does not."""
     value = str(time.monotonic())
+    probes = {f"{LINKED}probe:{source.name}": source for source in world.regions if region in world.regions}
+    probes |= {f"{SHOP}probe:{source.name}": source for source in world.mesh if world.shop_clients}
 
     def works_or_says_so():
         if alarms(region) or not region.statuses():
             return
-        for where in world.regions:
-            where.primary().call("SET", f"{LINKED}probe:{where.name}", value)
+        for key, source in probes.items():
+            source.primary().call("SET", key, value)
         for node in region.members:
             need(node.is_running() and node not in world.frozen, f"{node.name} is down")
             node.checksum()
-            need(node.call("MGET", *(f"{LINKED}probe:{where.name}" for where in world.regions)) == [value] * 2, f"{node.name} is behind")
+            need(node.call("MGET", *probes) == [value] * len(probes), f"{node.name} is behind")
     world.until(f"{region.name} to work or to report a problem; its status is OK", works_or_says_so, STATUS)
 
 
@@ -164,14 +172,23 @@ def open_erasures(world):
     return [erasure for region in world.regions for erasure in (region.status()["erasures"] or {"list": []})["list"]]
 
 
+def feed_from_start(region, prefix):
+    """The feed may fail only if the start of the history is gone: after a restore, a gap in the archive or the expiry of backups."""
+    def once():
+        may_fail = (region.earlier_clusters or any(status["archive"]["gaps"] for status in region.statuses().values())
+                    or time.monotonic() > region.world.began + 3600 * BACKUPS_KEPT_HOURS)
+        return region.cli("feed", PRIMARY, "--from", 0, "--no-follow", "--prefix", prefix, codes=(0, 1) if may_fail else (0,))
+    return region.world.until(f"the whole feed of {region.name}", once, DATA)
+
+
 def search_for_erased(world):
     """Call this once all erasures are complete."""
     name, world.purging = world.purging, None
     for region in world.regions:
         for node in region.members:
             verify_erased(name, f"the log of {node.name}", region.insist("wal", "dump", node.dir, "--values"))
-        for prefix in (name, LINKED + name):  # the feed fails if the log and the archive do not begin at 0, as after a restore
-            verify_erased(name, "the feed", region.insist("feed", PRIMARY, "--from", 0, "--no-follow", "--prefix", prefix, codes=(0, 1)))
+        for prefix in (name, LINKED + name):
+            verify_erased(name, "the feed", feed_from_start(region, prefix))
             verify_erased(name, "the feed's snapshot", region.insist("feed", PRIMARY, "--snapshot", "--no-follow", "--prefix", prefix))
         for erasure in json.loads(region.insist("erasure", "list", PRIMARY, "--json")):
             if erasure["id"] in region.unpurged:

@@ -6,6 +6,7 @@ import math
 import random
 import sys
 import time
+from unittest import mock
 
 import soak
 import checks
@@ -62,6 +63,8 @@ def wrong_data_is_found(world, east):
     world.workloads["stock"].retired += 1
     with fails(DATA, "its receipts add up to"):
         world.workloads["stock"].check(data)
+    with fails(DATA, "oversold"):
+        world.workloads["stock"].compare(-1, -1)
     world.erased.append(person)
     with fails(DATA, "erased keys are back"):
         world.workloads["people"].check(data)
@@ -159,11 +162,25 @@ def wrong_reports_are_found(world, east):
     for named, removed_before in (([{"node_id": "1"}], set()), ([], {1})):
         with fails(STATUS, "as not purged"):
             checks.removed_nodes_are_named(east, {"unpurged_nodes": named}, removed_before)
+    with fails(STATUS, "has lost history, but says"):
+        checks.accept_reported_loss(east, east.mark(), time.monotonic())
+    with fails(STATUS, "the verdict is OK"):
+        checks.alarms_of(east.members[0], {"verdict": {"level": "ok"}, "findings": [{"finding": "link-down", "level": "warning", "what": ""}]})
     consumer = world.consumers[east]
     consumer.take({"action": "skipped", "lsn": 1})
     with fails(WRITES, "has got the notices"):
         checks.check_data(world)
     consumer.notices.clear()
+
+
+def data_that_was_not_erased_is_found(world, east):
+    name = world.purging = "never-erased"
+    east.write(("SET", name, 1))
+    with fails(DATA, f"has the erased {name}"):
+        checks.search_for_erased(world)
+    assert name in checks.feed_from_start(east, name)
+    with impatient(world), fails(DATA, "the whole feed"), mock.patch.object(checks, "PRIMARY", east.machines[-1].address):  # it is not running
+        checks.feed_from_start(east, name)
 
 
 @contextlib.contextmanager
@@ -220,15 +237,22 @@ def wrong_replies_are_found(world, east):
 
 
 def a_stopped_link_is_found(world, east):
-    east.insist("link", "pause", PRIMARY, "west")
-    world.until("the link to pause", lambda: need(east.links()["west"]["state"] == "paused", "it runs"))
+    def pause_link(region, name):
+        region.insist("link", "pause", PRIMARY, name)
+        world.until("the link to pause", lambda: need(region.links()[name]["state"] == "paused", "it runs"))
+
+    for source in world.regions:
+        pause_link(world.north, world.north.shop_link(source))
+    pause_link(east, "west")
     east.other.write(("SET", f"{LINKED}offer:late", 1))
-    checks.status_tells_the_truth(world, east)
+    for region in (east, world.north):
+        checks.status_tells_the_truth(world, region)
+        with impatient(world), fails(STATUS, "its status is OK"), mock.patch.object(checks, "alarms", return_value=[]):  # as if it said OK
+            checks.status_tells_the_truth(world, region)
     with impatient(world), fails(DATA, "to converge"):
         checks.converged(world)
-    checks.alarms = lambda region: []  # as if the product said OK
-    with impatient(world), fails(STATUS, "its status is OK"):
-        checks.status_tells_the_truth(world, east)
+    with impatient(world), fails(RECOVERY, "the status of east to be OK"):
+        checks.status_is_ok_again(world, east)
 
 
 def a_dead_end_is_found(world, east):
@@ -246,5 +270,6 @@ with soak.new_world(options) as the_world:
     soak.start_clients_on_new_clusters(the_world, options)
     pause(the_world)
     for test in (wrong_totals_are_found, wrong_jobs_are_found, wrong_sessions_are_found, wrong_links_are_found, wrong_messages_are_found,
-                 wrong_reports_are_found, wrong_replies_are_found, wrong_data_is_found, a_stopped_link_is_found, a_dead_end_is_found):
+                 wrong_reports_are_found, data_that_was_not_erased_is_found, wrong_replies_are_found, wrong_data_is_found,
+                 a_stopped_link_is_found, a_dead_end_is_found):
         test(the_world, the_world.regions[0])

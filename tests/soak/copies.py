@@ -1,5 +1,6 @@
 """Reads whole copies of a region's data: an export, and the copy that a consumer of the change feed keeps."""
 
+import contextlib
 import dataclasses
 import json
 import os
@@ -69,9 +70,10 @@ class Consumer(threading.Thread):
 
     def run(self):
         while True:
-            with self.lock, open(f"{self.world.dir}/{self.name}.log", "a") as log:
-                if self.ending:
+            with self.lock, contextlib.ExitStack() as files:
+                if self.ending:  # the run's directory may be gone
                     return
+                log = files.enter_context(open(f"{self.world.dir}/{self.name}.log", "a"))
                 log_start = log.tell()
                 start = ["--from", self.position] if self.position and not self.wants_snapshot else ["--snapshot"]
                 self.wants_snapshot, self.position = False, None if "--snapshot" in start else self.position

@@ -141,6 +141,8 @@ def lose_region(world, region, rng):
     region.is_open = False  # until it has its rules and links again
     world.kill(region.router)
     region.losses.append(Loss(world.checked_at, destroy(world, region, region.members), total=True))
+    if rng.random() < 0.5:  # otherwise the operator acts before the other region has noticed
+        status_tells_the_truth(world, region.other)
 
 
 def start_empty_region(world, region):

@@ -157,6 +157,8 @@ def cut_off_shop(world, _region, rng):
     for puller, source in links:
         puller.insist("link", "pause", PRIMARY, puller.shop_link(source))
     time.sleep(hold_s)
+    for region in world.mesh:
+        status_tells_the_truth(world, region)
     for puller, source in links:
         puller.insist("link", "resume", PRIMARY, puller.shop_link(source))
 
@@ -201,26 +203,30 @@ def outlast_north(world, rng):
     time.sleep(rng.uniform(0, 6))  # sometimes for longer than the links wait for a silent node
 
 
-@step
-def crash_north(world, _region, rng):
+def lose_north(world, region, rng, begin, end):
     node, = world.north.members
-    world.kill(node)
+    begin(node)
     outlast_north(world, rng)
-    world.start(node)
+    if rng.random() < 0.5:  # the status reports a link only after 10 seconds, and short outages need testing too
+        status_tells_the_truth(world, region)
+    end(node)
 
 
 @step
-def freeze_north(world, _region, rng):
-    node, = world.north.members
-    world.freeze(node)
-    outlast_north(world, rng)
-    world.thaw(node)
+def crash_north(world, region, rng):
+    lose_north(world, region, rng, world.kill, world.start)
+
+
+@step
+def freeze_north(world, region, rng):
+    lose_north(world, region, rng, world.freeze, world.thaw)
 
 
 @step
 def fill_north(world, _region, rng):
     filler = fill_disk(world, world.north.members[0], rng)
     outlast_north(world, rng)
+    status_tells_the_truth(world, world.north)
     filler.unlink()
 
 

@@ -25,6 +25,7 @@ WALLET, QUEUE = f"{LINKED}wallet:", f"{SHOP}queue:"
 PRIMARY = object()  # in a command, the address of the node that is the primary at each attempt
 DISK_BYTES = 192 << 20
 ROUTER_TIMEOUT_S = 10
+BACKUPS_KEPT_HOURS = 1
 
 # Small buffers make a light load reach flushes, compactions and the trimming of the log. Short timers make steps short.
 SETTINGS = {
@@ -64,7 +65,8 @@ class World:
 
     def __init__(self, processes, tolerated, patience_s, programs):
         self.processes, self.dir, self.tolerated, self.patience_s = processes, processes.dir, tolerated, patience_s
-        self.round, self.checked_at, self.history = 0, time.monotonic(), open(f"{self.dir}/steps.log", "a", buffering=1)
+        self.began = self.checked_at = time.monotonic()
+        self.round, self.history = 0, open(f"{self.dir}/steps.log", "a", buffering=1)
         self.erased, self.purging = [], None  # the names of erased people, and the one whose files were not searched yet
         self.up, self.frozen, self.threads = set(), set(), []  # the servers in `up` and the threads must not end by themselves
         self.workloads, self.clients, self.consumers, self.subscribers = {}, [], {}, {}
@@ -244,11 +246,11 @@ class Region:
     def certify(self, *words):
         self.cli("certs", *words, "--dir", self.certs)
 
-    def insist(self, *words, done=lambda: False, codes=(0,)):
+    def insist(self, *words, done=lambda: False):
         """Repeats a command until it succeeds, as the runbooks say. `done` tells whether a failed attempt has taken effect."""
         def once():
             try:
-                return self.cli(*words, codes=codes)
+                return self.cli(*words)
             except NotYet:
                 if not done():
                     raise
