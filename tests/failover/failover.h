@@ -17,10 +17,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "tests/support/await.h"
 #include "tests/support/daemons.h"
 
 #define NODES 3
-#define WAIT_MS 60000u
 
 struct settings {
   int acks;
@@ -39,11 +39,13 @@ uint64_t wall_ms(void);
 /* Ends the program as a failed one; daemons and etcd go with it. */
 _Noreturn void give_up(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
+/* Unlike the shared AWAIT, this one names the data directory when it fails. */
+#undef AWAIT
 #define AWAIT(what, condition)                                                                                         \
   do {                                                                                                                 \
-    uint64_t until_us = now_us() + WAIT_MS * 1000ull;                                                                  \
+    const double began_s = mono_s();                                                                                   \
     while (!(condition)) {                                                                                             \
-      if (now_us() > until_us) give_up("waited in vain: %s", what);                                                    \
+      if (!keep_waiting(began_s)) give_up("waited in vain: %s", what);                                                 \
       poll(NULL, 0, 10);                                                                                               \
     }                                                                                                                  \
   } while (0)

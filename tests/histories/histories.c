@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "engine/lifecycle/identity.h"
+#include "tests/support/await.h"
 #include "tests/support/daemons.h"
 #include "tests/support/checkers/exact_clients.h"
 #include "tests/support/faults/proxy.h"
@@ -60,15 +61,6 @@ static struct client clients[CLIENTS];
 static double now_s(void) {
   return (double)register_now_ns() / 1e9;
 }
-
-#define AWAIT(what, condition)                                                                                         \
-  do {                                                                                                                 \
-    double deadline_ = now_s() + 60;                                                                                   \
-    while (!(condition)) {                                                                                             \
-      ck_assert_msg(now_s() < deadline_, "waited in vain for: %s; see %s", what, dir);                                 \
-      poll(NULL, 0, 5);                                                                                                \
-    }                                                                                                                  \
-  } while (0)
 
 /* ---- clients --------------------------------------------------------------------------------------- */
 

@@ -97,7 +97,7 @@ static void is(const struct daemon_proc *d, const char *key, const char *want) {
 }
 
 static void await_number(const struct daemon_proc *d, const char *name, long long want) {
-  for (int i = 0; i < 3000; i++) {
+  for (const double began_s = mono_s(); keep_waiting(began_s);) {
     if (status_number(d->resp_port, name) == want) return;
     nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
   }

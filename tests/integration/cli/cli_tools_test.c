@@ -41,7 +41,7 @@ static const char index_text[] = "Package: a\nVersion: 1\nArchitecture: all\n\n"
 
 /* Of a directory that is in use. */
 static void await_checksum(const char *data, const char *want) {
-  for (int i = 0; i < AWAIT_S * 20; i++) {
+  for (const double began_s = mono_s(); keep_waiting(began_s);) {
     ck_assert_int_eq(run("c", cli_checksum, data), EXIT_OK);
     if (strcmp(slurp("c.out"), want) == 0) return;
     nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
@@ -51,7 +51,7 @@ static void await_checksum(const char *data, const char *want) {
 
 /* What `status --json` of the node at this port says, awaited. */
 static void await_status(int resp, const char *want) {
-  for (int i = 0; i < AWAIT_S * 20; i++) {
+  for (const double began_s = mono_s(); keep_waiting(began_s);) {
     if (run("s", cli_status, fmt("%d --json", resp)) == EXIT_OK && strstr(slurp("s.out"), want)) return;
     nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
   }
@@ -118,7 +118,7 @@ END_TEST
 static void await_records(int port, int count) {
   char want[20];
   snprintf(want, sizeof want, "%d ", count);
-  for (int i = 0; i < AWAIT_S * 20; i++) {
+  for (const double began_s = mono_s(); keep_waiting(began_s);) {
     ck_assert_int_eq(run("c", cli_checksum, fmt("%d", port)), EXIT_OK);
     if (strncmp(slurp("c.out"), want, strlen(want)) == 0) return;
     nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);

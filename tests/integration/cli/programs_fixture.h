@@ -16,10 +16,8 @@
 #include <unistd.h>
 
 #include "replication/server/daemon.h"
-#include "tests/support/patience.h"
+#include "tests/support/await.h"
 #include "wal/base/env.h"
-
-#define AWAIT_S (30 * PATIENCE)
 
 static char dir[300];
 
@@ -74,7 +72,7 @@ static inline pid_t start(const char *name, program main_fn, const char *line) {
 
 static inline int finish(pid_t pid) {
   int status = 0;
-  for (int i = 0; i < AWAIT_S * 100; i++) {
+  for (const double began_s = mono_s(); keep_waiting(began_s);) {
     if (waitpid(pid, &status, WNOHANG) == pid) return WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
     nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
   }
@@ -104,7 +102,7 @@ static inline int line_count(const char *path) {
 }
 
 static inline void await_text(const char *path, const char *want) {
-  for (int i = 0; i < AWAIT_S * 100; i++) {
+  for (const double began_s = mono_s(); keep_waiting(began_s);) {
     if (strstr(slurp(path), want)) return;
     nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
   }
