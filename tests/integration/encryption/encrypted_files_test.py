@@ -261,10 +261,13 @@ class EncryptedFiles(unittest.TestCase):
         follower.catch_up(primary)
         follower.await_log("from the archive")
 
+        checksum = self.checksum(primary.address)
+        for node in (follower, primary):  # a running node could write to the archive's key directory again
+            node.stop()
         shutil.rmtree(next(pathlib.Path(f"{self.dir}/archive").glob("*/keys")))
         self.refused("restore", self.url, f"{self.dir}/restored")
         self.cli("restore", self.url, f"{self.dir}/restored", self.with_key)
-        self.assertEqual(self.checksum(f"{self.dir}/restored", self.with_key), self.checksum(primary.address))
+        self.assertEqual(self.checksum(f"{self.dir}/restored", self.with_key), checksum)
         self.assertEqual(files_with_marker(self.dir), [])
 
     def test_a_follower_joins_with_only_the_new_master_key(self):

@@ -6,9 +6,9 @@ import os
 import shutil
 import struct
 import sys
-import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from markers import await_complete, await_reason, erase, erasures, report
 from nodes import dabbawal, peers, start_cluster, tool
 from processes import await_, eventually
@@ -198,18 +198,18 @@ def a_node_that_has_left_the_peers_is_awaited(n1, n2, n3):
     await_reason(n2, "node 3 ")
 
 
+@clock.controlled()
 def a_peer_that_was_rebuilt_empty_can_be_forgotten_on_all_nodes(n1, n2, n3):
     start_cluster((n1, n2, n3), "--mode", "sync")
     n1.await_followers(2)
     n3.await_lsn("applied_lsn", n1.set("key", 1))
     n2.await_status("its peers", lambda status: [peer["node_id"] for peer in status["quorum"]["peers"]] == ["1", "3"])
-    identified = time.monotonic()
-    n3.kill()
-    shutil.rmtree(n3.dir)
-    n3.start("--node-id", 4, "--primary", n1.peer, *peers(n1, n2, n3))
-    for node in (n1, n2):
-        node.await_status("the new peer", lambda status: status["quorum"]["peers"][1]["node_id"] == "4")
-    assert time.monotonic() - identified < 50, "only the query after a minute has found the new peer"
+    with clock.slowed(6):  # the nodes also query their peers once a minute, which is now longer than any wait
+        n3.kill()
+        shutil.rmtree(n3.dir)
+        n3.start("--node-id", 4, "--primary", n1.peer, *peers(n1, n2, n3))
+        for node in (n1, n2):
+            node.await_status("the new peer", lambda status: status["quorum"]["peers"][1]["node_id"] == "4")
     dabbawal("forget", n1.resp, 3)
     start_erasure(n1)
     await_complete(n2)

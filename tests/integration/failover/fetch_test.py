@@ -8,7 +8,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from nodes import Etcd, attempt, dabbawal, start_cluster
+from nodes import Etcd, dabbawal, start_cluster
 from processes import HOST, await_
 from scenes import doctor, play, says
 
@@ -61,8 +61,10 @@ def a_failover_fetches_from_a_node_with_priority_0_over_tls_and_with_encryption(
     n2.start()
     check_takeover(n2, n3, values)
     assert n2.metric("tls_plain_links") == [0]
+    n2.freeze()  # otherwise it could rename a spare segment between the listing and the read
     segments = list(pathlib.Path(n2.dir).glob("wal-*/*"))
-    assert segments and not any(values[0] in (attempt(f.read_bytes) or b"") for f in segments)  # a file may be renamed
+    assert segments and not any(values[0] in f.read_bytes() for f in segments)
+    n2.thaw()
 
 
 def a_failover_gets_a_checkpoint_from_a_node_without_a_coordinator(n1, n2, n3):

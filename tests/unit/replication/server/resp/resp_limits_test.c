@@ -118,16 +118,16 @@ START_TEST(test_who_comes_while_there_are_no_descriptors_is_served_once_there_ar
   server_options.log = count_refusals;
   start_server();
   talk(fd, "PING\r\n", "+PONG\r\n");
-  struct rlimit few;
-  getrlimit(RLIMIT_NOFILE, &few);
-  few.rlim_cur = 256;
-  ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &few), 0);
+  struct rlimit usual;
+  ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &usual), 0);
+  ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){256, usual.rlim_max}), 0);
   int late = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), taken[256], n = 0;
   while ((taken[n] = dup(late)) >= 0) n++;
   struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(port()), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
   ck_assert_int_eq(connect(late, (struct sockaddr *)&at, sizeof at), 0);
   while (!__atomic_load_n(&refusals, __ATOMIC_SEQ_CST)) talk(fd, "PING\r\n", "+PONG\r\n"); /* others go on */
   while (n) close(taken[--n]);
+  ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &usual), 0); /* later cases may run in this process */
   talk(late, "PING\r\n", "+PONG\r\n");
   close(late);
 }
