@@ -10,6 +10,7 @@
 #include "engine/commit/write.h"
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
+#include "replication/failover/machine_node.h"
 #include "replication/membership/members.h"
 #include "replication/membership/uncounted_followers.h"
 #include "replication/node/role/take_over.h"
@@ -67,6 +68,7 @@ int coordinated_start(const dw_coordinator *c, const struct coordinated_node *n,
       .has_data = found != DW_NOT_FOUND,
       .removed = node.removed,
       .own_epoch = node_epoch_begun(env_posix(), n->dir, &node),
+      .voted_epoch = failover_stored_vote(&node),
       .own_cluster = node.cluster_id,
       .max_lag_ms = c->max_lag_ms,
       .on_primary = c->on_primary,

@@ -233,7 +233,7 @@ static bool open_as_follower(const struct failover *f, bool leads) {
   const bool may_begin_cluster =
       f->opt.first && !f->st.has_data && !f->view.has_record && hash128_zero(&f->view.cluster);
   if (!leads && may_begin_cluster && f->now < f->began_ns + f->opt.ttl_ns) return false;
-  return leads || !failover_returns(f);
+  return leads || !failover_returns(f) || failover_awaits_successor(f);
 }
 
 /* A promise of a higher epoch forbids an ordinary stream from the source, but not a fetch. A stream that is up in spite

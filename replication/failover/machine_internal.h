@@ -26,6 +26,7 @@ struct failover_successor {
   uint64_t since_ns;       /* since when a successor could have taken the lease */
   uint64_t voted_until_ns; /* the end of the wait after a vote */
   uint64_t heard_until_ns; /* the end of the wait after the stream was last up */
+  bool restarted;          /* the node's last vote was given before this process started */
 };
 
 /* machine_regions.c's. */

@@ -18,6 +18,10 @@ void failover_see_closed(bool has_data, uint64_t epoch, struct failover_status *
   *st = (struct failover_status){.healthy = true, .has_data = has_data, .epoch = epoch, .lag_ms = UINT64_MAX};
 }
 
+uint64_t failover_stored_vote(const struct node_file *node) {
+  return node->promised_node != node->node_id && node->promised_epoch > node->own_epoch ? node->promised_epoch : 0;
+}
+
 void failover_see(const dw_status *s, const struct uncounted *u, struct failover_status *st) {
   *st = (struct failover_status){.open = true,
                                  .primary = s->role == DW_PRIMARY && !s->fenced,

@@ -4,6 +4,7 @@
 #define DW_REPLICATION_FAILOVER_NODE_H
 
 #include "dabbawal.h"
+#include "engine/lifecycle/identity.h"
 #include "engine/maintenance/forecast.h"
 #include "engine/membership/member_record.h"
 #include "replication/failover/machine.h"
@@ -11,6 +12,8 @@
 
 /* The engine is not open yet. has_data: its directory is not new; epoch: the last one that it has begun, 0: none. */
 void failover_see_closed(bool has_data, uint64_t epoch, struct failover_status *);
+/* Returns the epoch of the node's last promise, if that was to another node and it has begun no epoch since; else 0. */
+uint64_t failover_stored_vote(const struct node_file *);
 void failover_see(const dw_status *, const struct uncounted *, struct failover_status *);
 
 /* Adds the engine's membership to the result of failover_see, which was given the same status. */

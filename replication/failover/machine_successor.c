@@ -4,7 +4,7 @@
  * The other nodes do not take it:
  *
  *   the old primary has handed over     it keeps the key until the other nodes can know about the successor
- *   a node has voted for the successor  it waits for as long as a promotion takes
+ *   a node has voted for the successor  it waits for as long as a promotion takes, and again after a restart
  *   the successor streams to a node     it waits until shortly after the stream ends
  *   a node lacks the successor's epoch  it waits while the successor's member key lasts
  *
@@ -19,10 +19,11 @@ static uint64_t promotion_ns(const struct failover *f) {
   return f->opt.ttl_ns < PROMOTION_NS ? f->opt.ttl_ns : PROMOTION_NS;
 }
 
-/* An automatic promotion claims its term in the record before it asks for votes. */
+/* An automatic promotion claims its term in the record before it asks for votes. A node that has restarted since its
+ * vote cannot tell whether that claim is new. */
 static bool promised_to_failover(const struct failover *f) {
   const uint64_t claimed = f->view.record.term;
-  return claimed > f->successor.led_term && f->st.promised_epoch >> 32 <= claimed;
+  return !f->successor.restarted && claimed > f->successor.led_term && f->st.promised_epoch >> 32 <= claimed;
 }
 
 static bool successor_has_failed(const struct failover *f) {
@@ -49,8 +50,10 @@ void failover_successor_step(struct failover *f, bool voted) {
   /* A candidate's key has no epoch. If it keeps failing, it must not prolong the wait of a node that could succeed. */
   const bool led = f->view.has_leader && f->view.leader.epoch;
   if (led) s->led_term = f->view.record.term;
+  if (voted || !s->since_ns) s->restarted = !voted && f->st.promised_epoch;
   if (voted || (led && !f->lost) || !f->reachable || !s->since_ns) s->since_ns = f->now;
-  if (voted) s->voted_until_ns = f->now + promotion_ns(f);
+  /* A restarted node can connect to its successor only once it is open. */
+  if (voted || (s->restarted && !f->st.open)) s->voted_until_ns = f->now + promotion_ns(f);
   /* The age of the data says nothing here, because a primary confirms it only once it has the lease. */
   if (f->st.link_up && f->st.epoch >= f->st.promised_epoch) {
     s->voted_until_ns = 0;

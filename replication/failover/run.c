@@ -142,6 +142,7 @@ static void announce_primary(struct failover_run *r) {
 static void take_status(struct failover_run *r) {
   dw_engine *e = engine_of(r);
   failover_see_closed(r->opt.has_data, r->opt.own_epoch, &r->status);
+  r->status.promised_epoch = r->opt.voted_epoch;
   r->status.cluster = r->opt.own_cluster;
   if (e && dw_status_get(e, r->engine_status) == DW_OK) {
     struct uncounted u;

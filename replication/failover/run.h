@@ -24,6 +24,7 @@ struct failover_run_options {
   bool has_data;                   /* the data directory is not new */
   bool removed;                    /* its NODE file says that it was removed from the cluster */
   uint64_t own_epoch;              /* the last one that it has begun; 0: none */
+  uint64_t voted_epoch;            /* the result of failover_stored_vote for its NODE file */
   struct hash128 own_cluster;      /* what its data is of; zero: of none yet */
   _Atomic uint64_t max_lag_ms;             /* as in dw_promote_options */
   char app_address[DW_APP_ADDRESS_BYTES]; /* as in dw_coordinator; "": none */

@@ -8,7 +8,7 @@ import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from nodes import Etcd, dabbawal, start_cluster
+from nodes import Etcd, dabbawal, peers, start_cluster
 from processes import HOST, eventually
 from scenes import play
 from wan import Wan
@@ -36,10 +36,9 @@ def switch_over(old, new):
 def a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced(n1, n2, n3):
     etcd = Etcd(n1.processes).start().http
     far = Wan(400).expose("etcd", etcd)
-    peers = ",".join(n.peer for n in (n1, n2, n3))
     # The third node ranks first, so it would take a vacant lease without waiting for another candidate.
     for number, (node, port) in enumerate(((n1, etcd), (n2, far), (n3, etcd)), 1):
-        node.start("--node-id", number, "--peers", peers, "--priority", number, "--mode", "sync", "--auto-rejoin", "--coordinator", f"etcd://{HOST}:{port}",
+        node.start("--node-id", number, *peers(n1, n2, n3), "--priority", number, "--mode", "sync", "--auto-rejoin", "--coordinator", f"etcd://{HOST}:{port}",
                    "--cluster-name", "shop", "--lease-ttl", "30s", "--poll-interval", "20ms", *(("--primary", n1.listen) if number > 1 else ()))
     epoch = switch_over(await_leader(n1), n2)
     assert await_leader(n1, n2, n3) is n2 and n2.status()["epoch"] == epoch
@@ -49,6 +48,24 @@ def a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced(n1, n2, n
     switch_over(await_leader(n1), n2)
     n2.kill()
     await_leader(n1, n3)
+
+
+@clock.controlled()
+def an_old_primary_that_restarts_leaves_the_lease_to_its_successor(old, new):
+    etcd, wan = Etcd(old.processes).start().http, Wan(0)
+    ports = {old: etcd, new: wan.expose("etcd", etcd)}
+    start_cluster((old, new), "--mode", "sync", "--cluster-name", "shop", "--lease-ttl", "60s", own=lambda n: ("--coordinator", f"etcd://{HOST}:{ports[n]}"))
+    await_leader(old).await_followers(1)
+    wan.lose("etcd")
+    dabbawal("switchover", old.resp, new.resp, "--timeout", "30s")
+    epoch = new.status()["epoch"]
+    with clock.slowed(10):  # the restarted node waits only 5 s for a stream from its successor
+        old.restart()
+        old.await_status("a stream from its successor", lambda status: status["primary_state"] == "streaming")
+    new.set("k", 1)
+    wan.restore("etcd")
+    assert await_leader(old, new) is new and new.status()["epoch"] == epoch
+    assert "lease-taken" not in old.log()[old.log_start:]
 
 
 @clock.controlled()
@@ -79,5 +96,5 @@ def a_restarted_primary_waits_for_its_follower_and_then_refuses(primary, followe
     assert time.monotonic() - since >= FOLLOWERS_WAIT_S
 
 
-play(a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced, writes_wait_for_followers_after_a_promotion,
-     a_restarted_primary_waits_for_its_follower_and_then_refuses)
+play(a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced, an_old_primary_that_restarts_leaves_the_lease_to_its_successor,
+     writes_wait_for_followers_after_a_promotion, a_restarted_primary_waits_for_its_follower_and_then_refuses)

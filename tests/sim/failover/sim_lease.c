@@ -52,6 +52,7 @@ static void process_starts(struct world *w, struct sim_node *n) {
   struct env *env = disk_boot(n->disk);
   r->has_data = node_file_load(env, SIM_DIR, &node) != DW_NOT_FOUND;
   r->own_epoch = node_epoch_begun(env, SIM_DIR, &node);
+  r->voted_epoch = failover_stored_vote(&node);
   disk_release(n->disk);
   r->f = failover_create(&r->opt);
   r->life++;
@@ -143,6 +144,7 @@ void lease_opened(struct world *w, struct sim_node *n, int rc) {
 static void status_of(struct lease_run *r, struct failover_status *st) {
   dw_status *s = r->w->lease->status;
   failover_see_closed(r->has_data, r->own_epoch, st);
+  st->promised_epoch = r->voted_epoch;
   if (r->n->state != NODE_UP || dw_status_get(r->n->e, s)) return;
   struct uncounted u;
   uncounted_get(r->n->e, &u);
@@ -305,7 +307,10 @@ static void carry_out(struct world *w, struct lease_run *r, const struct failove
     if (r->n->state == NODE_UP) regions_reply(r->n->e, &a->reply);
     break;
   case FO_PROBE: probe(w, r, a); break;
-  case FO_TAKE: lease_takes_over(w, r->n); /* fall through */
+  case FO_TAKE:
+    switchover_lease_asked(w, r->n);
+    lease_takes_over(w, r->n);
+    /* fall through */
   default: etcd_send(w, r, a); break;
   }
 }

@@ -79,6 +79,7 @@ struct lease_handover {
 struct lease_switchover {
   struct rng rng;
   struct sim_node *target; /* NULL: none is under way */
+  struct sim_node *restarts; /* crashes and starts again when the target is promoted; may be NULL */
   bool stops, cut_off;
   uint64_t stall_ns; /* the target is yet to stand still for so long */
   uint64_t epoch;    /* the old primary's, and the target's once it is promoted */
@@ -96,7 +97,7 @@ struct lease_run {
   uint32_t life;
   uint64_t turn_ns;
   bool has_data; /* when it began: its directory was not new, and had begun this epoch */
-  uint64_t own_epoch;
+  uint64_t own_epoch, voted_epoch;
   bool known, told, stopping, stopped; /* known: as what to open the engine; told: to stop */
   struct lease_handover handover;
   dw_role open_as;
@@ -171,5 +172,8 @@ void judge_take(struct world *, const struct lease_request *, const struct failo
 void judge_heard(struct world *, const struct lease_request *);
 void judge_record(struct world *, const struct lease_request *, const struct failover_view *before);
 void judge_renew(struct world *, const struct lease_request *, const struct etcd_lease *);
+
+/* sim_switchover.c: the node is about to ask for the leader key. */
+void switchover_lease_asked(struct world *, const struct sim_node *);
 
 #endif

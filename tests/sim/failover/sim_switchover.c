@@ -1,9 +1,10 @@
 /* A planned change of primary after all faults have ended: a switchover, a manual promotion or a clean stop. Only the
  * target is handicapped. Its coordinator is slow or out of reach, or it stands still in the middle of its promotion.
+ * In some runs, a node that has voted for the target crashes and starts again before the target has the lease.
  *
- *   a successor stays primary     Once it is promoted, it keeps its epoch and gets the lease, and no failover is
- * counted. writes wait for followers     It does not refuse a write at once because its followers have not connected
- * yet. somebody leads again          If it cannot reach the coordinator, another node takes over in the end.
+ *   a successor stays primary     Once promoted, it keeps its epoch and gets the lease. No failover is counted.
+ *   writes wait for followers     It does not refuse a write at once because its followers have not connected yet.
+ *   somebody leads again          If it cannot reach the coordinator, another node takes over in the end.
  */
 #include "tests/sim/failover/sim_lease.h"
 
@@ -47,6 +48,13 @@ static bool has_vote_of_another(const struct world *w, const struct lease_switch
   return false;
 }
 
+static void restart_voter(struct world *w, const struct lease_switchover *s) {
+  struct sim_node *n = s->restarts;
+  if (!n || n == s->target || n->promised < s->epoch) return;
+  node_kill(w, n, false);
+  node_start(w, n);
+}
+
 static void promotion_event(struct world *w, struct sim_node *none, void *arg) {
   struct lease_switchover *s = &w->lease->switchover;
   (void)none, (void)arg;
@@ -64,6 +72,7 @@ static void promotion_event(struct world *w, struct sim_node *none, void *arg) {
     s->epoch = n->tail->epoch;
     s->promoted_ns = w->now;
     for (int i = 0; i < 4; i++) workload_write(w, n);
+    restart_voter(w, s);
     watch_event(w, NULL, NULL);
   } else if (n->asking || n->freeze_ns > w->now || (s->stops && w->lease->run[w->calm.leader].told)) {
     world_at(w, w->now + (s->stall_ns ? STALL_AIM_NS : FOLLOW_NS), NULL, promotion_event, NULL);
@@ -76,6 +85,12 @@ void switchover_refused(struct world *w, const struct wreq *q) {
   const struct lease_switchover *s = w->lease ? &w->lease->switchover : NULL;
   if (s && s->target && q->node == s->target->idx && w->now == s->promoted_ns)
     world_violation(w, s->target, "writes wait for followers", "write %u is refused just after the promotion", q->id);
+}
+
+void switchover_lease_asked(struct world *w, const struct sim_node *n) {
+  const struct lease_switchover *s = &w->lease->switchover;
+  if (s->target && s->promoted_ns && !s->cut_off && n == s->restarts && n != s->target && n->promised >= s->epoch)
+    world_violation(w, n, "a successor stays primary", "a node that has voted for it asks for the lease");
 }
 
 static bool is_calm(struct world *w) {
@@ -105,6 +120,7 @@ static void start_event(struct world *w, struct sim_node *none, void *arg) {
   if (s->cut_off) l->etcd.cut_to[n->idx] = UINT64_MAX;
   /* A request may take a fifth of the lease. */
   if (!l->plan.answer_ns && handicap) l->etcd.far_ns[n->idx] = ttl_ns(w) / 7;
+  s->restarts = rng_percent(&s->rng, 60) ? &w->node[rng_below(&s->rng, w->plan.nodes)] : NULL;
   if (s->stops)
     node_stop_cleanly(w, old);
   else if (how == 1)

@@ -2,6 +2,7 @@
 #include <check.h>
 #include <string.h>
 
+#include "replication/failover/machine_node.h"
 #include "tests/support/check_main.h"
 #include "tests/support/models/failover_sim.h"
 
@@ -161,6 +162,71 @@ START_TEST(the_old_primary_replaces_a_dead_target_without_waiting_for_a_lease_pe
 }
 END_TEST
 
+/* Node i votes for the target, and restarts before it has received the target's epoch. */
+static void restart_after_voting(int i) {
+  const uint64_t before = s.n[i].epoch;
+  s.n[2].cut_coordinator = true;
+  fsim_switch_over(&s);
+  fsim_kill(&s, i);
+  s.n[i].epoch = before;
+  fsim_drop_lease(&s);
+  s.n[i].events[0] = 0;
+  fsim_start(&s, i);
+}
+
+/* The voter is the old primary in rounds 0 and 2. In rounds 2 and 3, the target's term was claimed long ago, as a
+ * primary does when it resumes after a crash. */
+START_TEST(a_voter_that_restarts_leaves_the_lease_to_the_target) {
+  const int voter = _i % 2;
+  s.n[voter].opt.priority = 200;
+  start_all();
+  s.kv.record.term += _i >= 2;
+  restart_after_voting(voter);
+  fsim_run(&s, 500);
+  ck_assert(s.n[voter].open && !s.n[voter].primary); /* it serves reads, and can acknowledge the target's writes */
+  fsim_run(&s, 3000);
+  s.n[2].cut_coordinator = false;
+  fsim_run(&s, 30000);
+  ck_assert_msg(!strstr(s.n[voter].events, "lease-taken"), "%s", s.n[voter].events);
+  ck_assert_int_eq(fsim_leader(&s), 2);
+  ck_assert_uint_eq(s.n[2].demotions + s.kv.record.count, 0);
+}
+END_TEST
+
+START_TEST(the_wait_of_a_restarted_voter_begins_when_it_has_opened) {
+  start_all();
+  restart_after_voting(0);
+  s.n[0].cut_coordinator = true;
+  fsim_run(&s, 4500);
+  ck_assert(!s.n[0].open);
+  s.n[0].cut_coordinator = false;
+  fsim_run(&s, 4500);
+  ck_assert_msg(s.n[0].open && !strstr(s.n[0].events, "lease-taken"), "%s", s.n[0].events);
+}
+END_TEST
+
+START_TEST(only_a_vote_for_another_node_counts_after_a_restart) {
+  struct node_file node = {.node_id = 1, .own_epoch = 5, .promised_epoch = 7, .promised_node = 2};
+  ck_assert_uint_eq(failover_stored_vote(&node), 7);
+  node.own_epoch = 8; /* it was opened alone as a primary since */
+  ck_assert_uint_eq(failover_stored_vote(&node), 0);
+  node.promised_epoch = 9;
+  node.promised_node = 1;
+  ck_assert_uint_eq(failover_stored_vote(&node), 0);
+}
+END_TEST
+
+START_TEST(an_old_primary_that_restarts_replaces_a_dead_target) {
+  s.n[1].opt.priority = 0;
+  start_all();
+  restart_after_voting(0);
+  fsim_kill(&s, 2);
+  s.n[1].epoch = s.n[0].epoch;
+  ck_assert_msg(fsim_run_until_acks(&s, 1, 7000), "%s", s.n[0].events);
+  ck_assert_int_eq(fsim_leader(&s), 0);
+}
+END_TEST
+
 START_TEST(a_target_that_never_gets_the_lease_is_replaced) {
   switch_over_to_a_node_without_coordinator();
   ck_assert(fsim_run_until_acks(&s, 1, 15000));
@@ -266,6 +332,10 @@ int main(void) {
   tcase_add_test(t, a_target_that_is_late_for_the_lease_stays_primary_and_is_no_failover);
   tcase_add_test(t, a_target_that_dies_is_replaced_as_quickly_as_any_primary);
   tcase_add_loop_test(t, the_old_primary_replaces_a_dead_target_without_waiting_for_a_lease_period, 0, 2);
+  tcase_add_loop_test(t, a_voter_that_restarts_leaves_the_lease_to_the_target, 0, 4);
+  tcase_add_test(t, the_wait_of_a_restarted_voter_begins_when_it_has_opened);
+  tcase_add_test(t, only_a_vote_for_another_node_counts_after_a_restart);
+  tcase_add_test(t, an_old_primary_that_restarts_replaces_a_dead_target);
   tcase_add_test(t, a_target_that_never_gets_the_lease_is_replaced);
   tcase_add_test(t, a_node_that_missed_the_switchover_leaves_the_lease_to_the_target);
   tcase_add_test(t, a_target_that_stops_before_it_has_the_lease_names_a_successor);
