@@ -139,14 +139,19 @@ def a_sanitizer_report_of_a_daemon_fails_its_test():
     assert done.stdout.endswith("\n0 passed, 1 failed\n") and "SUMMARY: ThreadSanitizer" in done.stdout, done.stdout
 
 
-def a_deadlock_ends_with_the_stacks_of_all_processes():
-    root = with_tests({"release": {"stuck": "sleep 1001 & sleep 1002 & : >$FORKED; wait"}}, gdb="echo stack of $8")
+def a_deadlock_ends_with_the_stacks_of_all_processes(label="program"):
+    root = with_tests({"release": {"stuck": "sleep 1001 & sleep 1002 & : >$FORKED; wait"}},
+                      f"set_tests_properties(stuck PROPERTIES LABELS {label})", gdb="echo stack of $8")
     # The runner's clock nearly stands still until the shell has started its children.
     (root / "sitecustomize.py").write_text("import os, time\nreal, start = time.monotonic, time.monotonic()\n"
                                            "time.monotonic = lambda: real() if os.path.exists(os.environ['FORKED']) else start + (real() - start) / 100\n")
     done = dw(root, "test", "--release", "stuck", DW_DEADLOCK_SECONDS="1", PYTHONPATH=str(root), FORKED=f"{root}/forked")
     assert done.stdout.endswith("\n0 passed, 1 failed\n") and "FAILED (deadlock" in done.stdout, done.stdout
     assert "sleep 1001" in done.stdout and "sleep 1002" in done.stdout and done.stdout.count("stack of ") >= 2, done.stdout
+
+
+def a_deadlock_in_a_script_ends_too():
+    a_deadlock_ends_with_the_stacks_of_all_processes("script")
 
 
 def a_test_gets_enough_descriptors_and_no_proxy_for_loopback():
@@ -230,6 +235,7 @@ with tempfile.TemporaryDirectory(prefix="dw-dw-") as WORK:
     for test in (each_command_has_its_own_list, services_are_neither_started_nor_enabled, other_distributions_need_no_dpkg,
                  warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted,
                  a_sanitizer_report_of_a_daemon_fails_its_test, a_deadlock_ends_with_the_stacks_of_all_processes,
+                 a_deadlock_in_a_script_ends_too,
                  a_test_gets_enough_descriptors_and_no_proxy_for_loopback, an_unsuitable_temporary_directory_is_refused,
                  a_killed_runner_leaves_no_daemon, locks_and_fixtures_order_the_tests,
                  tests_that_compute_are_not_starved_by_other_programs,
