@@ -20,14 +20,14 @@ mapfile -t c < <(fresh '*.c')
 python3 -B tests/lint/clang_tidy.py "$build" "${c[@]}" || bad=1
 
 mapfile -t sh < <({ fresh '*.sh'; fresh tests fuzz bench | xargs -r grep -lE '^#!.*\b(ba)?sh\b'; } | sort -u)
-[ ${#sh[@]} = 0 ] || shellcheck "${sh[@]}" || bad=1
+[ ${#sh[@]} = 0 ] || tests/lint/cached.sh "$(shellcheck --version) ${SHELLCHECK_OPTS-}" shellcheck --norc "${sh[@]}" || bad=1
 
 mapfile -t py < <(fresh '*.py')
 if [ ${#py[@]} -gt 0 ]; then
   export NODE_PATH=$build/lint/node_modules
   [ -d "$NODE_PATH/${ruff%@*}" ] ||
     npm install --silent --no-audit --no-fund --prefix "$build/lint" "$ruff" || { echo "lint: npm can't install $ruff"; exit 1; }
-  node tests/lint/ruff.cjs "${py[@]}" || bad=1
+  tests/lint/cached.sh "$(cat "$NODE_PATH/${ruff%@*}/package.json")" node tests/lint/ruff.cjs "${py[@]}" || bad=1
 fi
 
 # docs/examples/dabbawal.py only loads the package, and mypy refuses two modules with the same name.
