@@ -35,7 +35,7 @@ static void use(const struct merge_record *before, const struct merge_record *in
   if (rule->kind == MERGE_BOUNDED) {
     const int64_t total = stock_total(r);
     stock_request(r, &writer, 5);
-    stock_rebalance(r, &writer, clusters, 3, 0);
+    stock_rebalance(r, &writer, clusters, 3, (struct stock_exclusions){0});
     CHECK(stock_total(r) == total);
   }
   merge_fold(r, rule, &writer, retired, NULL, text);

@@ -6,7 +6,7 @@
 #include "engine/core/access.h"
 #include "engine/merge/recovery/recovery.h"
 #include "engine/merge/rules/stock.h"
-#include "engine/merge/state.h"
+#include "engine/merge/tasks.h"
 
 #define ORIGIN_BYTES sizeof(struct merge_origin_bytes)
 
@@ -330,7 +330,7 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   struct merge_visible before, after;
   merge_visible(&m->record, &rule, &before);
   merge_visible(&m->joined, &rule, &after);
-  if (rule.kind == MERGE_BOUNDED) write_trigger_wake(v); /* a sale may be waiting for this stock */
+  if (rule.kind == MERGE_BOUNDED) shares_note_arrival(m, v);
   int rc = recovery_note_returned_write(m, v, out, k);
   if (rc == DW_OK) rc = merge_key_apply_rule(m, v, out, k);
   if (rc == DW_OK && (is_ttl_record(k, rule) ? m->joined.extended : !merge_visible_equal(&before, &after)))

@@ -15,7 +15,7 @@
 struct sellers {
   uint64_t at[DW_MAX_SHARES];
   size_t n;
-  uint64_t absent; /* as for stock_rebalance */
+  struct stock_exclusions excluded;
 };
 
 static void add_seller(struct sellers *all, uint64_t cluster) {
@@ -25,7 +25,8 @@ static void add_seller(struct sellers *all, uint64_t cluster) {
 }
 
 static void find_sellers(const struct merge_state *s, struct slice key, struct sellers *all) {
-  all->absent = all->n = 0;
+  all->n = 0;
+  all->excluded = (struct stock_exclusions){0};
   add_seller(all, s->cluster);
   EACH_ROW(r, &s->progress, ROW_SEEN) {
     if (r->holder != EVERY_CLUSTER && slice_begins(key, row_prefix(r))) add_seller(all, r->holder);
@@ -69,6 +70,15 @@ int shares_prepare_sale(struct merge *m, struct write_view *v, struct slice key,
   return write_trigger_wait(v);
 }
 
+void shares_note_arrival(struct merge *m, struct write_view *v) {
+  write_trigger_wake(v); /* a sale may be waiting for this stock */
+  for (uint32_t i = 0; i < m->joined.sums_n; i++) {
+    const struct merge_sum *sum = &m->joined.sums[i];
+    if (sum->account == MERGE_ACCOUNT_REQUESTS && sum->lsn > merge_record_sum_lsn(&m->record, sum))
+      (void)contact_note_progress(contact_of(&m->contacts, sum->origin.cluster), false, engine_mono_ns(m->engine));
+  }
+}
+
 /* Returns a forgotten cluster whose share this cluster should take, or 0. */
 static uint64_t find_inheritance(const struct merge_state *s, struct slice key, const struct merge_record *record) {
   EACH_ROW(r, &s->progress, ROW_FORGOTTEN) {
@@ -82,7 +92,7 @@ static bool would_move(const struct merge *m, const struct sellers *all, const s
                        struct merge_record *scratch) {
   const struct merge_writer trial = {.origin = m->origin, .lsn = UINT64_MAX};
   return all->n > 1 && (merge_join(scratch, r, r, NULL) ||
-                        stock_rebalance(scratch, &trial, all->at, all->n, all->absent) != DW_NOT_FOUND);
+                        stock_rebalance(scratch, &trial, all->at, all->n, all->excluded) != DW_NOT_FOUND);
 }
 
 bool shares_should_move(const struct merge *m, struct slice key, const struct merge_record *r,
@@ -92,18 +102,33 @@ bool shares_should_move(const struct merge *m, struct slice key, const struct me
   return find_inheritance(&m->state, key, r) || would_move(m, &all, r, scratch);
 }
 
-/* Sets all->absent. Returns true if one of those may still be about to confirm this cluster's last write. */
-static bool find_absent(struct merge *m, struct slice key, struct sellers *all) {
+/* Sets all->excluded. A cluster may have failed just before the stock was added, so a refill needs a confirmation from
+ * after `since_ns`. A buyer may be waiting for a request, so any recent confirmation is enough for that. Returns true
+ * if an excluded cluster may still be about to confirm this cluster's last write. */
+static bool exclude_absent(struct merge *m, struct slice key, uint64_t since_ns, struct sellers *all) {
   const uint64_t now_ns = engine_mono_ns(m->engine);
   bool may_confirm = false;
   for (size_t i = 1; i < all->n; i++) {
     struct contact *c = contact_of(&m->contacts, all->at[i]);
     const bool is_behind = lags(m, all->at[i], key);
-    if (contact_is_proven(c, is_behind, now_ns)) continue;
-    all->absent |= 1ull << i;
+    if (contact_is_proven_since(c, is_behind, since_ns, now_ns)) continue;
+    all->excluded.refills |= 1ull << i;
+    if (!contact_is_proven(c, is_behind, now_ns)) all->excluded.requests |= 1ull << i;
     may_confirm |= is_behind && contact_await(c, true, now_ns);
   }
   return may_confirm;
+}
+
+/* A cluster that has confirmed all writes is silent, whether it has failed or not. If it has an open request, this
+ * makes a write for it to confirm, and returns true. */
+static bool probe_requester(struct merge *m, struct write_view *v, struct slice key, const struct sellers *all) {
+  for (size_t i = 1; i < all->n; i++) {
+    if (!(all->excluded.requests >> i & 1) || !stock_requested(&m->record, all->at[i]) || lags(m, all->at[i], key))
+      continue;
+    (void)merge_writer_of(m, v);
+    return true;
+  }
+  return false;
 }
 
 /* Two clusters whose buyers wait would hand each other their shares for ever. So the one with the lower id keeps its
@@ -113,7 +138,7 @@ static bool keep_for_own_sale(const struct merge *m, struct sellers *all) {
     return false;
   for (size_t i = all->n; i-- > 1;)
     if (all->at[i] > m->state.cluster) all->at[i] = all->at[--all->n];
-  all->absent = UINT64_MAX;
+  all->excluded.refills = UINT64_MAX;
   return true;
 }
 
@@ -126,23 +151,27 @@ static int request(struct merge *m, struct write_view *v, dw_batch *out, int64_t
   return DW_OK;
 }
 
-int shares_work(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k, int64_t needed) {
+int shares_work(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
+                struct stock_task task) {
   struct sellers all;
-  if (needed > 0) return request(m, v, out, needed);
-  if (needed == LOOK_AGAIN) write_trigger_wake(v);
+  if (task.needed) return request(m, v, out, task.needed);
+  if (task.looked_ns) write_trigger_wake(v);
   if (!shares_should_move(m, k->key, &m->record, &m->joined) || recovery_waits(m, k->key)) return DW_OK;
   find_sellers(&m->state, k->key, &all);
-  const bool may_change = keep_for_own_sale(m, &all) || find_absent(m, k->key, &all);
+  const uint64_t since_ns = task.looked_ns ? task.looked_ns : engine_mono_ns(m->engine);
+  const bool is_keeping = keep_for_own_sale(m, &all);
+  const bool may_change = exclude_absent(m, k->key, since_ns, &all) || is_keeping;
   const uint64_t forgotten = find_inheritance(&m->state, k->key, &m->record);
   if (!forgotten && !would_move(m, &all, &m->record, &m->joined)) {
-    if (may_change || needed != LOOK_AGAIN) merge_tasks_look_again(m); /* progress arrives a little after changes */
+    /* The first look is always repeated, because progress arrives a little after changes. */
+    if (probe_requester(m, v, k->key, &all) || may_change || !task.looked_ns) merge_tasks_look_again(m);
     return DW_OK;
   }
   int rc = write_view_require_failover_safety(v);
   if (rc) return rc;
   const struct merge_writer w = merge_writer_of(m, v);
-  rc =
-      forgotten ? stock_inherit(&m->record, &w, forgotten) : stock_rebalance(&m->record, &w, all.at, all.n, all.absent);
+  rc = forgotten ? stock_inherit(&m->record, &w, forgotten)
+                 : stock_rebalance(&m->record, &w, all.at, all.n, all.excluded);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 

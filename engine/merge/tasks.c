@@ -21,8 +21,8 @@
 #define LOOK_AGAIN_NS 250000000u
 #define RETRY_NS 1000000000u
 
-/* A queue holds items of the form  needed:u64 length:u32 record key. */
-#define ITEM_HEAD_BYTES 12u
+/* A queue holds items of the form  needed:u64 looked_ns:u64 length:u32 record key. */
+#define ITEM_HEAD_BYTES 20u
 
 struct merge_tasks {
   struct resolver resolver;
@@ -98,10 +98,11 @@ void merge_tasks_request_mark(dw_engine *e) {
 
 /* ---- the queue ------------------------------------------------------------------------------------- */
 
-static int append_item(struct buf *items, struct slice record_key, int64_t needed) {
+static int append_item(struct buf *items, struct slice record_key, struct stock_task task) {
   uint8_t head[ITEM_HEAD_BYTES];
-  put_u64(head, (uint64_t)needed);
-  put_u32(head + 8, (uint32_t)record_key.n);
+  put_u64(head, (uint64_t)task.needed);
+  put_u64(head + 8, task.looked_ns);
+  put_u32(head + 16, (uint32_t)record_key.n);
   return buf_splice(items, items->len, 0, (struct slice[]){{head, sizeof head}, record_key}, 2);
 }
 
@@ -109,7 +110,8 @@ static void enqueue(struct merge *m, int64_t needed) {
   struct merge_tasks *t = m->tasks;
   pthread_mutex_lock(&t->mu);
   const bool first = !t->queue.len;
-  if (t->queue.len > QUEUE_MAX_BYTES || append_item(&t->queue, buf_slice(&m->record_key), needed))
+  if (t->queue.len > QUEUE_MAX_BYTES ||
+      append_item(&t->queue, buf_slice(&m->record_key), (struct stock_task){.needed = needed}))
     atomic_store(&t->rescan, true);
   pthread_mutex_unlock(&t->mu);
   if (first) sweep_wake(m->engine);
@@ -139,7 +141,8 @@ void merge_tasks_look_again(struct merge *m) {
   pthread_mutex_lock(&t->mu);
   const bool first = !t->later.len;
   if (first) t->later_ns = now_ns + LOOK_AGAIN_NS;
-  if (t->later.len < QUEUE_MAX_BYTES / 4) (void)append_item(&t->later, buf_slice(&m->record_key), LOOK_AGAIN);
+  if (t->later.len < QUEUE_MAX_BYTES)
+    (void)append_item(&t->later, buf_slice(&m->record_key), (struct stock_task){.looked_ns = now_ns});
   pthread_mutex_unlock(&t->mu);
   if (first) sweep_wake(m->engine);
 }
@@ -189,7 +192,8 @@ static int take_conflict(struct merge *m) {
   return rc ? rc : merge_record_encode(&m->record, NULL, &r->record);
 }
 
-static int handle_item(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, int64_t needed) {
+static int handle_item(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key,
+                       struct stock_task task) {
   struct merge_key k;
   if (!merge_key_parse(record_key, &k) || k.has_field || !merge_is_linked(&m->state, k.key)) return DW_OK;
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
@@ -198,7 +202,7 @@ static int handle_item(struct merge *m, struct write_view *v, dw_batch *out, str
   if (merge_rule_has_elements(rule.kind)) return local_shrink_expired(m, v, out, &k);
   if (rule.kind != MERGE_BOUNDED)
     return resolver_is_needed(&m->state, rule, &m->record) && !recovery_waits(m, k.key) ? take_conflict(m) : DW_OK;
-  rc = shares_work(m, v, out, &k, needed);
+  rc = shares_work(m, v, out, &k, task);
   m->tasks->incomplete |= rc == DW_NOT_ENOUGH_FOLLOWERS;
   return rc == DW_NOT_ENOUGH_FOLLOWERS ? DW_OK : rc;
 }
@@ -217,8 +221,8 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   for (size_t i = 0; rc == DW_OK && i < t->ready_n; i++) rc = resolver_write(m, v, out, &t->ready[i]);
   for (unsigned i = 0; rc == DW_OK && i < KEYS_PER_WRITE && t->batch_done < t->batch.len && can_take_conflict(t); i++) {
     const uint8_t *item = t->batch.data + t->batch_done;
-    const struct slice key = {item + ITEM_HEAD_BYTES, get_u32(item + 8)};
-    rc = handle_item(m, v, out, key, (int64_t)get_u64(item));
+    const struct slice key = {item + ITEM_HEAD_BYTES, get_u32(item + 16)};
+    rc = handle_item(m, v, out, key, (struct stock_task){(int64_t)get_u64(item), get_u64(item + 8)});
     t->batch_done += ITEM_HEAD_BYTES + key.n;
   }
   return rc ? rc : merge_save_mark(m, v, out);
@@ -298,7 +302,7 @@ static int scan(dw_engine *e, const struct merge_state *s) {
       break;
     }
     if (in_task_range(s, key)) {
-      rc = append_item(&t->batch, key, 0);
+      rc = append_item(&t->batch, key, (struct stock_task){0});
       dw_iter_next(it);
       continue;
     }

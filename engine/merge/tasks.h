@@ -20,9 +20,7 @@ void merge_tasks_note_record(struct merge *, const struct merge_record *);
 /* Queues a request to raise this cluster's share of the key that was loaded last by this amount. */
 void merge_tasks_note_shortage(struct merge *, int64_t needed);
 void merge_tasks_note_expiry(struct merge *); /* queues the key that was loaded last for local_shrink_expired */
-/* Queues the key that was loaded last with LOOK_AGAIN, in a moment. */
-#define LOOK_AGAIN (-1)
-void merge_tasks_look_again(struct merge *);
+void merge_tasks_look_again(struct merge *);  /* queues the key that was loaded last, in a moment */
 /* Call it after the settings or the progress have changed. */
 void merge_tasks_note_state(struct merge *);
 
@@ -31,11 +29,17 @@ void merge_tasks_note_state(struct merge *);
 /* Call it before taking `amount` from the loaded record. Makes the write safe from failovers, makes it wait, or refuses
  * it. */
 int shares_prepare_sale(struct merge *, struct write_view *, struct slice key, uint64_t amount);
+/* Call it before `joined` replaces the loaded record. A new request shows that its cluster is running. */
+void shares_note_arrival(struct merge *, struct write_view *);
 /* Returns true if this cluster should give away some of the stock. Overwrites `scratch`. */
 bool shares_should_move(const struct merge *, struct slice key, const struct merge_record *,
                         struct merge_record *scratch);
-/* Requests stock if `needed` is above 0, and otherwise moves some. The key must be loaded. */
-int shares_work(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, int64_t needed);
+struct stock_task {
+  int64_t needed;     /* from merge_tasks_note_shortage, or 0 */
+  uint64_t looked_ns; /* the monotonic time at which merge_tasks_look_again has queued the key, or 0 */
+};
+/* Requests stock if some is needed, and otherwise moves some. The key must be loaded. */
+int shares_work(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, struct stock_task);
 
 /* ---- resolver.c ------------------------------------------------------------------------------------ */
 

@@ -28,6 +28,10 @@ bool contact_is_proven(const struct contact *c, bool lags, uint64_t now_ns) {
   return is_recent(lags ? c->confirmed_ns : c->active_ns, now_ns);
 }
 
+bool contact_is_proven_since(const struct contact *c, bool lags, uint64_t since_ns, uint64_t now_ns) {
+  return contact_is_proven(c, lags, now_ns) && (!lags || c->confirmed_ns > since_ns);
+}
+
 bool contact_await(struct contact *c, bool lags, uint64_t now_ns) {
   if (lags && !c->awaited_ns) c->awaited_ns = now_ns;
   return !lags || is_recent(c->awaited_ns, now_ns);

@@ -30,6 +30,8 @@ bool contact_note_progress(struct contact *, bool confirms, uint64_t now_ns);
 
 /* Returns true if changes have just passed in both directions. */
 bool contact_is_proven(const struct contact *, bool lags, uint64_t now_ns);
+/* Returns true if the cluster is proven, and has either all of this one's writes or confirmed one after `since_ns`. */
+bool contact_is_proven_since(const struct contact *, bool lags, uint64_t since_ns, uint64_t now_ns);
 /* Begins or continues a wait for the cluster. Returns false once that is in vain. */
 bool contact_await(struct contact *, bool lags, uint64_t now_ns);
 

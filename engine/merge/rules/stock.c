@@ -79,7 +79,7 @@ static bool awaits_sale(const struct merge_record *r, const struct merge_writer 
 }
 
 int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const uint64_t *clusters, size_t n,
-                    uint64_t absent) {
+                    struct stock_exclusions excluded) {
   const uint64_t self = w->origin.cluster;
   uint64_t sellers = 1, givers = 1;
   bool moved = false;
@@ -87,6 +87,7 @@ int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const 
   for (size_t i = 0; rc == DW_OK && i < n; i++) {
     if (clusters[i] == self) continue;
     sellers++;
+    if (excluded.requests >> i & 1) continue;
     rc = give(r, w, clusters[i], least(positive(stock_share(r, self)), positive(stock_requested(r, clusters[i]))),
               &moved);
   }
@@ -96,7 +97,7 @@ int stock_rebalance(struct merge_record *r, const struct merge_writer *w, const 
   const uint64_t even = positive(stock_total(r)) / sellers;
   for (size_t i = 0; i < n; i++) givers += clusters[i] != self && positive(stock_share(r, clusters[i])) > even;
   for (size_t i = 0; rc == DW_OK && i < n; i++)
-    if (clusters[i] != self && !(absent >> i & 1))
+    if (clusters[i] != self && !(excluded.refills >> i & 1))
       rc = give(r, w, clusters[i], refill(r, self, clusters[i], even, givers), &moved);
   return rc ? rc : moved ? DW_OK : DW_NOT_FOUND;
 }

@@ -6,6 +6,12 @@
 
 #include "engine/merge/rules/rules.h"
 
+/* The clusters that get no stock. Each mask has a bit for each index into a list of clusters. */
+struct stock_exclusions {
+  uint64_t requests; /* their requests are not served */
+  uint64_t refills;  /* they are not refilled */
+};
+
 int64_t stock_total(const struct merge_record *);
 int64_t stock_share(const struct merge_record *, uint64_t cluster);
 /* Returns how much the cluster has asked for and not yet received. */
@@ -16,10 +22,9 @@ int64_t stock_requested(const struct merge_record *, uint64_t cluster);
 int stock_request(struct merge_record *, const struct merge_writer *, int64_t needed);
 /* Moves stock from the writer's share to other clusters: first what they have requested, then enough to refill those
  * that have less than half of an even share. `clusters` lists the clusters that sell this stock, and may include the
- * writer's. Those whose bit is set in `absent` are not refilled. Returns DW_NOT_FOUND if nothing moves. Without sales
- * and requests, the moves come to an end. */
+ * writer's. Returns DW_NOT_FOUND if nothing moves. Without sales and requests, the moves come to an end. */
 int stock_rebalance(struct merge_record *, const struct merge_writer *, const uint64_t *clusters, size_t n,
-                    uint64_t absent);
+                    struct stock_exclusions);
 /* Moves the whole share of a forgotten cluster to the writer. Two clusters must never do this concurrently. */
 int stock_inherit(struct merge_record *, const struct merge_writer *, uint64_t cluster);
 

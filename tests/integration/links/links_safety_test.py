@@ -161,6 +161,53 @@ def new_stock_stays_out_of_a_region_that_is_down(a, b, c):
     says(a.ask("DECRBY", "stock", 90), "CONFLICT")
 
 
+@clock.controlled()
+def new_stock_stays_out_of_a_region_that_has_just_failed(a, b, c):
+    link(b, a, c)
+    with in_contact(b, a, c):
+        await_disconnected(c.kill(), b)
+        b.call("INCRBY", "stock", 90)
+        await_("the refill", lambda: shares(b)["n1"])
+    assert shares(b) == {"n1": 30, "n2": 60, "n3": 0}, shares(b)
+
+
+@clock.controlled()
+def an_old_request_takes_no_stock_to_a_region_that_is_down(a, b, c):
+    link(b, a, c)
+    b.call("INCR", "stock")
+    deliver(b, c)
+    b.call("DW.LINK", "PAUSE", c.name)
+    says(c.ask("DECR", "stock"), "CONFLICT")
+    assert b.call("DECR", "stock") == 0
+    b.call("DW.LINK", "RESUME", c.name)
+    await_("the request", lambda: ["n3", 0, 1] in b.call("DW.SHARES", "stock"))
+    await_disconnected(c.stop(), b)
+    with in_contact(b, a):  # this also brings the last progress of c to a
+        clock.skip(3)
+    b.call("INCRBY", "stock", 90)
+    await_("the refill", lambda: shares(b)["n1"])
+    assert shares(b) == {"n1": 30, "n2": 60, "n3": 0}, shares(b)
+    c.start()
+    await_("the stock to follow the return", lambda: shares(b)["n3"])
+
+
+@clock.controlled()
+def a_request_is_served_after_its_cluster_has_gone_quiet(a, b, follower):
+    link(a, b)
+    a.call("INCR", "stock")
+    follower.start("--primary", a.peer).await_lsn("applied_lsn", a.set("copied", 1))
+    follower.stop()  # a cannot move stock without it
+    deliver(a, b)
+    says(b.ask("DECR", "stock"), "CONFLICT")
+    await_("the request", lambda: ["n2", 0, 1] in a.call("DW.SHARES", "stock"))
+    for _ in range(5):  # the last progress of b arrives, and a repeats the move until that progress is old
+        clock.skip(3)
+        dabbawal("merge", "shares", a.resp, "stock")
+    follower.start("--primary", a.peer)
+    await_("the stock", lambda: shares(b)["n2"])
+    assert b.call("DECR", "stock") == 0
+
+
 def links_compress_their_messages(a, b):
     link(a, b)
     a.set("large", "x" * 2_000_000)
@@ -209,5 +256,7 @@ play(a_restore_repeats_no_refund, a_restore_refunds_no_confirmed_reservation,
      a_transaction_gathers_the_stock_for_all_of_its_steps,
      a_restored_home_waits_until_it_has_caught_up_or_forgotten, a_restored_cluster_does_not_wait_for_one_that_never_pulls,
      a_rebuilt_cluster_waits_for_all_that_knew_it, a_clock_that_is_ahead_deletes_nothing_elsewhere, a_buyer_waits_for_the_last_item,
-     new_stock_stays_out_of_a_region_that_is_down, links_compress_their_messages, a_full_disk_stops_the_link_until_there_is_space,
+     new_stock_stays_out_of_a_region_that_has_just_failed, an_old_request_takes_no_stock_to_a_region_that_is_down,
+     a_request_is_served_after_its_cluster_has_gone_quiet, new_stock_stays_out_of_a_region_that_is_down,
+     links_compress_their_messages, a_full_disk_stops_the_link_until_there_is_space,
      a_restore_of_keys_skips_what_the_rules_refuse)

@@ -95,7 +95,7 @@ static int del(struct site *s) {
 }
 
 static int rebalance(struct site *s) {
-  return finish(s, stock_rebalance(&s->record, next_write(s), clusters, SITES, 0));
+  return finish(s, stock_rebalance(&s->record, next_write(s), clusters, SITES, (struct stock_exclusions){0}));
 }
 
 static bool same(const struct site *a, const struct site *b) {
