@@ -6,8 +6,9 @@ import tempfile
 import time
 
 from checks import (await_erasures, await_shop_writes, has_no_rights, keys_are_plain, link_is_refused, other_clusters_are_named,
-                    reports_no_new_gap, status_tells_the_truth)
+                    reports_no_new_gap, reports_wrong_clock, status_tells_the_truth)
 from clients import pause, resume
+from nodes import faked_clock
 from schedule import step
 from violations import DATA, need, verify
 from workloads import Catalogue
@@ -192,6 +193,14 @@ def unlink(world, region, _rng):
     resume(world)
 
 
+def start_empty_north(world):
+    world.north.start_empty()
+    world.north.configure()
+    for region in world.mesh:
+        for member in region.members:
+            region.install_logins(member)
+
+
 @step
 def join(world, region, rng):
     """multi-primary.md, "Take a cluster out for good". North then joins the running shop as an empty cluster with a new name."""
@@ -207,13 +216,32 @@ def join(world, region, rng):
         other.remove_link(other.shop_link(north))
 
     north.merge_name = f"{north.name}-{world.round}"
-    north.start_empty()
-    north.configure()
-    for other in world.mesh:
-        for member in other.members:
-            other.install_logins(member)
+    start_empty_north(world)
     maybe_crash(world, region, rng)
     world.join_north()
+    north.open_to_clients()
+    resume(world)
+
+
+@step
+def fast_region(world, _region, rng):
+    """North's clock passes the TTLs of the shop's keys. The operator then replaces north, as multi-primary.md says under "Clocks"."""
+    north, node = world.north, world.north.members[0]
+    pause(world, [worker for worker in world.shop_clients if worker.region is north])
+    world.stop(node)
+    node.env = faked_clock(FAKETIME=rng.choice(("+2d", "+40d")))
+    world.start(node)
+    for region in world.mesh:
+        reports_wrong_clock(world, region)
+    time.sleep(rng.uniform(2, 5))  # the others keep writing keys that have already expired in north
+    await_shop_writes(world, north)
+
+    world.kill(north.router, node)
+    north.wipe(node)
+    node.env = {}
+    start_empty_north(world)
+    north.link_with_all("replace", "--prefix", SHOP)
+    world.await_shop_links()
     north.open_to_clients()
     resume(world)
 

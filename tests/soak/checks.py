@@ -131,6 +131,11 @@ def waits_for_puller(world, region, name):
     verify(DATA, "only pulls" in str(reply), f"{region.name} has answered {reply} before it has heard from {name}")
 
 
+def reports_wrong_clock(world, region):
+    world.until(f"{region.name} to report the clocks", lambda: need(
+        "link-clock" in (found := [finding["finding"] for finding in region.primary().status()["findings"]]), found), STATUS)
+
+
 def link_is_refused(world, region, name):
     def look():
         link = region.links()[name]

@@ -39,7 +39,8 @@ from world import World  # noqa: E402
 
 LAST_RELEASE = "9fddb84"
 # The shop does not open on an earlier release.
-SHOP_STEPS = {"crash-north", "cut-off-shop", "fill-north", "freeze-north", "join", "replace-region", "restore-with-puller", "twin", "unlink"}
+SHOP_STEPS = {"crash-north", "cut-off-shop", "fast-region", "fill-north", "freeze-north", "join", "replace-region", "restore-with-puller",
+              "twin", "unlink"}
 
 
 def all_workloads(world):
