@@ -381,9 +381,16 @@ static int pass_on(struct merge *m, struct write_view *v) {
   return merge_touch(&m->joined, &writer);
 }
 
+struct retirements {
+  const struct holdings *own;
+  const struct merge_filter *source; /* or NULL */
+};
+
+/* A snapshot can bring a fold before the progress that says its origins are retired. */
 static bool is_retired(void *arg, struct merge_origin origin) {
-  const struct holdings *h = arg;
-  return merge_rows_seen(h->rows, EVERY_CLUSTER, h->key, origin) != 0;
+  const struct retirements *r = arg;
+  return merge_rows_seen(r->own->rows, EVERY_CLUSTER, r->own->key, origin) ||
+         (r->source && merge_rows_seen(&r->source->rows, EVERY_CLUSTER, r->own->key, origin));
 }
 
 /* Later writes to the key must still overwrite what the other clusters have. */
@@ -451,7 +458,8 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   if (rc == DW_OK && (cancelled || (source && adopts_ttl(m, v, &k, rule)))) rc = pass_on(m, v);
   if (rc == DW_OK && cancelled && source) rc = name_dropped(m, &k, source);
   if (rc || !(changed || cancelled)) return rc;
-  const struct merge_entry *fold = merge_new_lost_fold(&m->record, &m->incoming, &m->joined, &rule, is_retired, &own);
+  const struct merge_entry *fold =
+      merge_new_lost_fold(&m->record, &m->incoming, &m->joined, &rule, is_retired, &(struct retirements){&own, source});
   if (fold) rc = merge_log_conflict(m, v, out, fold, merge_winner(&m->joined, &rule));
   return rc ? rc : store_joined(m, v, out, &k, rule);
 }

@@ -13,7 +13,8 @@
 #include "tests/sim/links/sim_links.h"
 
 #define MAX_VALUE_BYTES 4096u
-#define SPARE_WRITES 40u /* of an item, for expiries, resolvers and writes that are already queued */
+#define MAX_UNANSWERED 60u /* a stalled cluster would otherwise queue more writes than the model can hold */
+#define SPARE_WRITES 40u   /* of an item, for expiries, resolvers and writes that are already queued */
 
 /* The first six are in the range that DELETE_RANGE deletes. */
 static const struct item group_items[ITEMS_PER_GROUP] = {
@@ -210,6 +211,7 @@ static int add_to_batch(const struct linked_world *w, const struct change *x, dw
 static void answered(void *request, int rc, dw_lsn lsn) {
   const struct request *q = request;
   (void)lsn;
+  q->w->unanswered[q->cluster]--;
   if (rc) links_trace(q->w, &q->w->clusters[q->cluster], "request %td: %s", q - q->w->requests, dw_last_error());
   for (unsigned i = 0; rc == DW_OK && i < q->n; i++)
     if (q->sales[i]) q->sales[i]->promised = true, q->w->stats->linked_sales++;
@@ -224,6 +226,7 @@ static void attempt(struct cluster *c, struct request *q) {
   MUST(c, dw_batch_put(b, "filler", 6, filler, w->filler_bytes));
   if (q->has_token) MUST(c, dw_batch_token(b, &q->token));
   const bool decides = needs_decide(w, q->changes);
+  w->unanswered[q->cluster]++;
   for (unsigned i = 0; !decides && i < q->n; i++) MUST(c, add_to_batch(w, &q->changes[i], b));
   const int rc = decides ? conditional_write_async(cluster_engine(c), NULL, b, &(struct conditional_write){decide, q},
                                                    true, answered, q)
@@ -250,7 +253,7 @@ static bool takes_token(const struct linked_world *w, const struct request *q) {
 
 static void submit(struct cluster *c, const struct change *changes, unsigned n) {
   struct linked_world *w = c->w;
-  if (w->requests_n == MAX_REQUESTS) return;
+  if (w->requests_n == MAX_REQUESTS || w->unanswered[c->index] >= MAX_UNANSWERED) return;
   struct request *q = &w->requests[w->requests_n++];
   *q = (struct request){.w = w, .cluster = c->index, .n = n};
   memcpy(q->changes, changes, n * sizeof *changes);
