@@ -19,7 +19,7 @@ struct merge_rule merge_rule_of(const struct merge_state *s, struct slice key) {
 
 struct merge_writer merge_writer_of(struct merge *m, struct write_view *v) {
   const uint64_t time = hybrid_clock_stamp(&m->clock, merge_write_ms(v));
-  m->wrote = true;
+  merge_mark(m);
   return (struct merge_writer){m->origin, m->pending_lsn ? m->pending_lsn : write_view_lsn(v), time,
                                write_view_now_ms(v), m->state.dropped_time};
 }

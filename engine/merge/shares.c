@@ -16,6 +16,7 @@ struct sellers {
   uint64_t at[DW_MAX_SHARES];
   size_t n;
   struct stock_exclusions excluded;
+  uint64_t quiet; /* the bits of those that are excluded although they have confirmed all writes */
 };
 
 static void add_seller(struct sellers *all, uint64_t cluster) {
@@ -25,7 +26,7 @@ static void add_seller(struct sellers *all, uint64_t cluster) {
 }
 
 static void find_sellers(const struct merge_state *s, struct slice key, struct sellers *all) {
-  all->n = 0;
+  all->quiet = all->n = 0;
   all->excluded = (struct stock_exclusions){0};
   add_seller(all, s->cluster);
   EACH_ROW(r, &s->progress, ROW_SEEN) {
@@ -75,7 +76,7 @@ void shares_note_arrival(struct merge *m, struct write_view *v) {
   for (uint32_t i = 0; i < m->joined.sums_n; i++) {
     const struct merge_sum *sum = &m->joined.sums[i];
     if (sum->account == MERGE_ACCOUNT_REQUESTS && sum->lsn > merge_record_sum_lsn(&m->record, sum))
-      (void)contact_note_progress(contact_of(&m->contacts, sum->origin.cluster), false, engine_mono_ns(m->engine));
+      contact_of(&m->contacts, sum->origin.cluster)->asked_ns = engine_mono_ns(m->engine);
   }
 }
 
@@ -102,33 +103,28 @@ bool shares_should_move(const struct merge *m, struct slice key, const struct me
   return find_inheritance(&m->state, key, r) || would_move(m, &all, r, scratch);
 }
 
-/* Sets all->excluded. A cluster may have failed just before the stock was added, so a refill needs a confirmation from
- * after `since_ns`. A buyer may be waiting for a request, so any recent confirmation is enough for that. Returns true
- * if an excluded cluster may still be about to confirm this cluster's last write. */
+/* Excludes the clusters that have not answered after `since_ns`. A new request is served anyway, because a buyer may be
+ * waiting for that stock. Returns true if one of them may still be about to confirm this cluster's last write. */
 static bool exclude_absent(struct merge *m, struct slice key, uint64_t since_ns, struct sellers *all) {
   const uint64_t now_ns = engine_mono_ns(m->engine);
   bool may_confirm = false;
   for (size_t i = 1; i < all->n; i++) {
     struct contact *c = contact_of(&m->contacts, all->at[i]);
     const bool is_behind = lags(m, all->at[i], key);
-    if (contact_is_proven_since(c, is_behind, since_ns, now_ns)) continue;
+    if (contact_has_answered(c, is_behind, since_ns)) continue;
     all->excluded.refills |= 1ull << i;
-    if (!contact_is_proven(c, is_behind, now_ns)) all->excluded.requests |= 1ull << i;
+    if (!contact_has_just_asked(c, now_ns)) all->excluded.requests |= 1ull << i;
+    if (!is_behind) all->quiet |= 1ull << i;
     may_confirm |= is_behind && contact_await(c, true, now_ns);
   }
   return may_confirm;
 }
 
-/* A cluster that has confirmed all writes is silent, whether it has failed or not. If it has an open request, this
- * makes a write for it to confirm, and returns true. */
-static bool probe_requester(struct merge *m, struct write_view *v, struct slice key, const struct sellers *all) {
-  for (size_t i = 1; i < all->n; i++) {
-    if (!(all->excluded.requests >> i & 1) || !stock_requested(&m->record, all->at[i]) || lags(m, all->at[i], key))
-      continue;
-    (void)merge_writer_of(m, v);
-    return true;
-  }
-  return false;
+/* A quiet cluster has nothing to answer, whether it has failed or not. */
+static bool would_move_to_quiet(struct merge *m, struct sellers all) {
+  all.excluded.requests &= ~all.quiet;
+  all.excluded.refills &= ~all.quiet;
+  return all.quiet && would_move(m, &all, &m->record, &m->joined);
 }
 
 /* Two clusters whose buyers wait would hand each other their shares for ever. So the one with the lower id keeps its
@@ -155,20 +151,21 @@ int shares_work(struct merge *m, struct write_view *v, dw_batch *out, const stru
                 struct stock_task task) {
   struct sellers all;
   if (task.needed) return request(m, v, out, task.needed);
-  if (task.looked_ns) write_trigger_wake(v);
+  if (task.since_ns) write_trigger_wake(v);
   if (!shares_should_move(m, k->key, &m->record, &m->joined) || recovery_waits(m, k->key)) return DW_OK;
   find_sellers(&m->state, k->key, &all);
-  const uint64_t since_ns = task.looked_ns ? task.looked_ns : engine_mono_ns(m->engine);
   const bool is_keeping = keep_for_own_sale(m, &all);
-  const bool may_change = exclude_absent(m, k->key, since_ns, &all) || is_keeping;
+  const bool may_confirm = exclude_absent(m, k->key, task.since_ns ? task.since_ns : engine_mono_ns(m->engine), &all);
   const uint64_t forgotten = find_inheritance(&m->state, k->key, &m->record);
-  if (!forgotten && !would_move(m, &all, &m->record, &m->joined)) {
-    /* The first look is always repeated, because progress arrives a little after changes. */
-    if (probe_requester(m, v, k->key, &all) || may_change || !task.looked_ns) merge_tasks_look_again(m);
+  const bool moves = forgotten || would_move(m, &all, &m->record, &m->joined);
+  const bool probes = !moves && !is_keeping && would_move_to_quiet(m, all);
+  int rc = moves || probes ? write_view_require_failover_safety(v) : DW_OK;
+  if (rc) return rc;
+  if (probes) merge_mark(m);
+  if (!moves) {
+    if (probes || is_keeping || may_confirm) merge_tasks_look_again(m);
     return DW_OK;
   }
-  int rc = write_view_require_failover_safety(v);
-  if (rc) return rc;
   const struct merge_writer w = merge_writer_of(m, v);
   rc = forgotten ? stock_inherit(&m->record, &w, forgotten)
                  : stock_rebalance(&m->record, &w, all.at, all.n, all.excluded);

@@ -284,7 +284,11 @@ int merge_note_known(struct merge *, dw_batch *out, uint64_t cluster, uint64_t t
 /* Gives all later writes at least this time, also after a restart or a failover. */
 int merge_advance_clock(struct merge *, struct write_view *, dw_batch *out, uint64_t to_ms);
 int merge_forget_mark(struct merge *, dw_batch *out); /* the caller has saved it in the progress */
-/* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
+/* Makes this a write that the other clusters confirm, even if it changes no record. merge_writer_of does that too. */
+static inline void merge_mark(struct merge *m) {
+  m->wrote = true;
+}
+/* Logs the LSN of such a write. Call it once, at the end. */
 int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
 
 void merge_free_buffers(struct merge *); /* those that a worker's copy has too */

@@ -21,7 +21,7 @@
 #define LOOK_AGAIN_NS 250000000u
 #define RETRY_NS 1000000000u
 
-/* A queue holds items of the form  needed:u64 looked_ns:u64 length:u32 record key. */
+/* A queue holds items of the form  needed:u64 since_ns:u64 length:u32 record key. */
 #define ITEM_HEAD_BYTES 20u
 
 struct merge_tasks {
@@ -45,6 +45,7 @@ struct merge_tasks {
   bool incomplete;            /* the write has left out a move, because followers are missing */
   bool scanning, scan_waits;
   struct apply_barrier scan_after; /* the scan waits until it has passed */
+  uint64_t scan_since_ns;          /* for its tasks, so that the answer which caused the scan counts */
   struct buf scan_from;
   struct resolution found[RESOLUTIONS], ready[RESOLUTIONS];
   size_t found_n, ready_n, run_n; /* the resolver has run for the first run_n of `ready` */
@@ -101,7 +102,7 @@ void merge_tasks_request_mark(dw_engine *e) {
 static int append_item(struct buf *items, struct slice record_key, struct stock_task task) {
   uint8_t head[ITEM_HEAD_BYTES];
   put_u64(head, (uint64_t)task.needed);
-  put_u64(head + 8, task.looked_ns);
+  put_u64(head + 8, task.since_ns);
   put_u32(head + 16, (uint32_t)record_key.n);
   return buf_splice(items, items->len, 0, (struct slice[]){{head, sizeof head}, record_key}, 2);
 }
@@ -134,15 +135,15 @@ void merge_tasks_note_shortage(struct merge *m, int64_t needed) {
   enqueue(m, needed);
 }
 
-/* A refill that is left out is made up for by a request. */
 void merge_tasks_look_again(struct merge *m) {
   struct merge_tasks *t = m->tasks;
   const uint64_t now_ns = engine_mono_ns(m->engine);
   pthread_mutex_lock(&t->mu);
   const bool first = !t->later.len;
   if (first) t->later_ns = now_ns + LOOK_AGAIN_NS;
-  if (t->later.len < QUEUE_MAX_BYTES)
-    (void)append_item(&t->later, buf_slice(&m->record_key), (struct stock_task){.looked_ns = now_ns});
+  if (t->later.len > QUEUE_MAX_BYTES ||
+      append_item(&t->later, buf_slice(&m->record_key), (struct stock_task){.since_ns = now_ns}))
+    atomic_store(&t->rescan, true);
   pthread_mutex_unlock(&t->mu);
   if (first) sweep_wake(m->engine);
 }
@@ -215,7 +216,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   int rc = merge_begin(v, &m);
   if (rc == DW_OK) rc = recovery_step(m, v, out, &waiting);
   if (rc) return rc;
-  if (atomic_exchange(&t->marks, false)) (void)merge_writer_of(m, v);
+  if (atomic_exchange(&t->marks, false)) merge_mark(m);
   if (t->was_waiting && !waiting) atomic_store(&t->rescan, true);
   t->was_waiting = waiting;
   for (size_t i = 0; rc == DW_OK && i < t->ready_n; i++) rc = resolver_write(m, v, out, &t->ready[i]);
@@ -302,7 +303,7 @@ static int scan(dw_engine *e, const struct merge_state *s) {
       break;
     }
     if (in_task_range(s, key)) {
-      rc = append_item(&t->batch, key, (struct stock_task){0});
+      rc = append_item(&t->batch, key, (struct stock_task){.since_ns = t->scan_since_ns});
       dw_iter_next(it);
       continue;
     }
@@ -369,6 +370,7 @@ static bool begin_scan(dw_engine *e) {
   if (t->scanning) return false;
   if (!t->scan_waits && atomic_exchange(&t->rescan, false)) {
     t->scan_waits = true;
+    t->scan_since_ns = greatest(engine_mono_ns(e), (uint64_t)CONTACT_NS + 1) - CONTACT_NS;
     t->scan_after = engine_barrier_now(e);
   }
   if (!t->scan_waits) return false;

@@ -29,14 +29,16 @@ void merge_tasks_note_state(struct merge *);
 /* Call it before taking `amount` from the loaded record. Makes the write safe from failovers, makes it wait, or refuses
  * it. */
 int shares_prepare_sale(struct merge *, struct write_view *, struct slice key, uint64_t amount);
-/* Call it before `joined` replaces the loaded record. A new request shows that its cluster is running. */
+/* Call it before `joined` replaces the loaded record. It notes the new requests. */
 void shares_note_arrival(struct merge *, struct write_view *);
 /* Returns true if this cluster should give away some of the stock. Overwrites `scratch`. */
 bool shares_should_move(const struct merge *, struct slice key, const struct merge_record *,
                         struct merge_record *scratch);
 struct stock_task {
-  int64_t needed;     /* from merge_tasks_note_shortage, or 0 */
-  uint64_t looked_ns; /* the monotonic time at which merge_tasks_look_again has queued the key, or 0 */
+  int64_t needed; /* from merge_tasks_note_shortage, or 0 */
+  /* Stock moves to the clusters that have answered after this monotonic time. It is 0 if the record has just changed,
+   * because a cluster may have failed a moment before that. */
+  uint64_t since_ns;
 };
 /* Requests stock if some is needed, and otherwise moves some. The key must be loaded. */
 int shares_work(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, struct stock_task);

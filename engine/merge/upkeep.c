@@ -224,7 +224,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
     rc = u->adopting ? adopt(m, v, out, key) : collect(m, v, out, key, &dropped);
   for (struct merge_row row; rc == DW_OK && !u->adopting && stability_next_retired(&m->state, m->origin, &row);) {
     /* The row replaces those that show which clusters pull from this one, so they need a newer write to confirm. */
-    if (merge_origin_compare(m->state.marked, m->origin)) (void)merge_writer_of(m, v);
+    if (merge_origin_compare(m->state.marked, m->origin)) merge_mark(m);
     m->trigger->loaded = false;
     rc = merge_rows_raise(&m->state.progress, &row, &dropped);
   }

@@ -250,7 +250,7 @@ def damage_table(world, region, rng):
 
 @step
 def clock_jump(world, region, rng):
-    """It preloads libfaketime only into one node, and only for this step."""
+    """Preloads libfaketime into one node, for this step only."""
     node, offset_s = region.roles()[1], rng.choice((-7200, -60, 60, 7200, 40 * 86400))
     clock = pathlib.Path(f"{world.dir}/clock")
 

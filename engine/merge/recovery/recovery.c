@@ -133,8 +133,7 @@ int recovery_step(struct merge *m, struct write_view *v, dw_batch *out, bool *wa
     waits |= recovery_waits_for(m->engine, s, &s->progress.at[i]);
   const bool others_wait = waits & OTHER_RIGHTS_WAIT;
   *waiting = waits != 0;
-  if (*waiting && recovery_knows_other_cluster(s) && merge_origin_compare(s->marked, m->origin))
-    (void)merge_writer_of(m, v);
+  if (*waiting && recovery_knows_other_cluster(s) && merge_origin_compare(s->marked, m->origin)) merge_mark(m);
   if (s->recovery.is_catching_up && !others_wait) merge_upkeep_settings_changed(m, write_view_lsn(v));
   bool is_sole_heir = false; /* the clusters that knew another incarnation are forgotten */
   int rc = others_wait ? DW_OK : settle_erased_stock(m, v, out);

@@ -24,12 +24,12 @@ bool contact_note_progress(struct contact *c, bool confirms, uint64_t now_ns) {
   return was_given_up;
 }
 
-bool contact_is_proven(const struct contact *c, bool lags, uint64_t now_ns) {
-  return is_recent(lags ? c->confirmed_ns : c->active_ns, now_ns);
+bool contact_has_just_asked(const struct contact *c, uint64_t now_ns) {
+  return is_recent(c->asked_ns, now_ns);
 }
 
-bool contact_is_proven_since(const struct contact *c, bool lags, uint64_t since_ns, uint64_t now_ns) {
-  return contact_is_proven(c, lags, now_ns) && (!lags || c->confirmed_ns > since_ns);
+bool contact_has_answered(const struct contact *c, bool lags, uint64_t since_ns) {
+  return (lags ? c->confirmed_ns : c->active_ns) > since_ns;
 }
 
 bool contact_await(struct contact *c, bool lags, uint64_t now_ns) {

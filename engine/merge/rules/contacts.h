@@ -14,6 +14,7 @@ struct contact {
   uint64_t active_ns;    /* when its progress last advanced */
   uint64_t confirmed_ns; /* when that included a write of this cluster */
   uint64_t awaited_ns;   /* since when this cluster has waited for the next such report, or 0 */
+  uint64_t asked_ns;     /* when its last request for stock arrived */
 };
 
 /* Zero-initialize it. */
@@ -25,13 +26,12 @@ struct contacts {
 struct contact *contact_of(struct contacts *, uint64_t cluster);
 /* Returns true if the cluster had been given up on. */
 bool contact_note_progress(struct contact *, bool confirms, uint64_t now_ns);
+bool contact_has_just_asked(const struct contact *, uint64_t now_ns);
 
 /* `lags` says that the cluster has not confirmed this one's last write. */
 
-/* Returns true if changes have just passed in both directions. */
-bool contact_is_proven(const struct contact *, bool lags, uint64_t now_ns);
-/* Returns true if the cluster is proven, and has either all of this one's writes or confirmed one after `since_ns`. */
-bool contact_is_proven_since(const struct contact *, bool lags, uint64_t since_ns, uint64_t now_ns);
+/* Returns true if changes have passed in both directions after `since_ns`. */
+bool contact_has_answered(const struct contact *, bool lags, uint64_t since_ns);
 /* Begins or continues a wait for the cluster. Returns false once that is in vain. */
 bool contact_await(struct contact *, bool lags, uint64_t now_ns);
 

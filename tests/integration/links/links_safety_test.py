@@ -9,7 +9,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 import clock
 from disks import can_mount, fill, small_disk, use_own_mounts
-from linked import await_disconnected, await_recovery, back_up, findings, links, sweep
+from linked import await_disconnected, await_recovery, await_stop, back_up, findings, links, sweep
 from markers import deliver, in_contact, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
@@ -192,11 +192,25 @@ def an_old_request_takes_no_stock_to_a_region_that_is_down(a, b, c):
 
 
 @clock.controlled()
+def stock_moves_while_the_rules_of_other_keys_differ(a, b):
+    link(a, b)
+    a.call("DW.MERGE", "SET", "visits", "counter")
+    for node, source in ((a, b), (b, a)):
+        await_stop(node, source.name, "visits")
+    a.call("INCR", "stock")
+    deliver(a, b)
+    clock.skip(3)
+    b.ask("DECRBY", "stock", 1)
+    await_("the stock", lambda: shares(a)["n1"] == 0)
+
+
+@clock.controlled()
 def a_request_is_served_after_its_cluster_has_gone_quiet(a, b, follower):
     link(a, b)
     a.call("INCR", "stock")
     follower.start("--primary", a.peer).await_lsn("applied_lsn", a.set("copied", 1))
     follower.stop()  # a cannot move stock without it
+    a.await_followers(0)
     deliver(a, b)
     says(b.ask("DECR", "stock"), "CONFLICT")
     await_("the request", lambda: ["n2", 0, 1] in a.call("DW.SHARES", "stock"))
@@ -258,5 +272,5 @@ play(a_restore_repeats_no_refund, a_restore_refunds_no_confirmed_reservation,
      a_rebuilt_cluster_waits_for_all_that_knew_it, a_clock_that_is_ahead_deletes_nothing_elsewhere, a_buyer_waits_for_the_last_item,
      new_stock_stays_out_of_a_region_that_has_just_failed, an_old_request_takes_no_stock_to_a_region_that_is_down,
      a_request_is_served_after_its_cluster_has_gone_quiet, new_stock_stays_out_of_a_region_that_is_down,
-     links_compress_their_messages, a_full_disk_stops_the_link_until_there_is_space,
+     stock_moves_while_the_rules_of_other_keys_differ, links_compress_their_messages, a_full_disk_stops_the_link_until_there_is_space,
      a_restore_of_keys_skips_what_the_rules_refuse)

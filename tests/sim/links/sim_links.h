@@ -197,7 +197,7 @@ struct linked_world {
   struct model_write writes[ITEMS][MAX_WRITES];
   unsigned writes_n[ITEMS];
   struct request requests[MAX_REQUESTS];
-  unsigned unanswered[CLUSTERS]; /* the attempts in the clusters with each name */
+  unsigned unanswered[CLUSTERS]; /* attempts without an answer, by cluster name */
   unsigned requests_n, home_moves;
   int64_t last_value;
   uint64_t latest_ms, commits;
