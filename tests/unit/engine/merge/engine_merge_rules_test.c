@@ -337,6 +337,29 @@ START_TEST(a_lost_write_is_not_listed_while_a_puller_may_have_earlier_ones) {
 }
 END_TEST
 
+START_TEST(a_deleted_counter_stays_while_a_puller_may_have_later_steps) {
+  const uint64_t puller = 99, incarnation = 7;
+  begin(MERGE_COUNTER);
+  OK(add(A, 5));
+  OK(del(A));
+  const struct merge_origin current = A->writer.origin;
+  struct merge_row rows[] = {{.kind = ROW_SEEN, .holder = clusters[1]},
+                             {.kind = ROW_SEEN, .holder = clusters[1], .origin = current, .number = A->writer.lsn},
+                             {.kind = ROW_SEEN, .holder = current.cluster, .origin = current, .number = A->writer.lsn},
+                             {.kind = ROW_PULLED, .holder = puller, .origin = {current.cluster, 0}}};
+  struct merge_row counter = {.kind = ROW_RULE, .rule = rule};
+  const struct merge_state state = {.settings = {&counter, 1, 1},
+                                    .progress = {rows, 4, 4},
+                                    .cluster = current.cluster,
+                                    .recovery.incarnation = incarnation};
+  struct stability at = {
+      .state = &state, .absence = &(struct merge_rows){0}, .current = current, .key = {(const uint8_t *)"k", 1}};
+  ck_assert_int_eq(stability_judge(&at, &A->record), GARBAGE_NONE);
+  rows[3].origin.id = incarnation; /* the puller has shown that it has no lost writes */
+  ck_assert_int_eq(stability_judge(&at, &A->record), GARBAGE_ALL);
+}
+END_TEST
+
 START_TEST(folding_keeps_records_small_and_yields_to_a_concurrent_delete) {
   begin(_i ? MERGE_BOUNDED : MERGE_COUNTER);
   for (unsigned round = 0; round < 20; round++) {
@@ -641,6 +664,7 @@ int main(void) {
   tcase_add_test(t, a_dropped_tombstone_that_returns_with_a_new_write_is_reported);
   tcase_add_test(t, a_stable_conflict_with_a_delete_is_sent_again_once);
   tcase_add_test(t, a_lost_write_is_not_listed_while_a_puller_may_have_earlier_ones);
+  tcase_add_test(t, a_deleted_counter_stays_while_a_puller_may_have_later_steps);
   tcase_add_loop_test(t, folding_keeps_records_small_and_yields_to_a_concurrent_delete, 0, 2);
   tcase_add_test(t, of_two_concurrent_folds_that_differ_the_loser_is_a_conflict);
   tcase_add_test(t, a_fold_is_a_conflict_only_for_a_write_that_lacks_its_steps);
