@@ -122,6 +122,11 @@ static const char *extended_need(const struct merge_key *k, struct merge_rule ru
                                 : NULL;
 }
 
+static uint64_t home_moves(const struct merge *m, const struct merge_key *k, struct merge_rule rule) {
+  return rule.kind == MERGE_HOME ? merge_rows_match(&m->state.settings, ROW_RULE, k->key)->holder : 0;
+}
+
+/* Only an extended record lets a new home win over a former one, which may still refund its reservations. */
 static int extend_record(struct merge *m, const struct merge_key *k, struct merge_rule rule,
                          const struct merge_update *u) {
   const char *need = extended_need(k, rule, u);
@@ -131,7 +136,8 @@ static int extend_record(struct merge *m, const struct merge_key *k, struct merg
     m->record.extended = need || is_about_ttl;
   else
     m->record.extended =
-        (rule.kind == MERGE_COUNTER || (is_about_ttl && rule.kind != MERGE_BOUNDED)) && merge_may_extend(m, k->key);
+        (rule.kind == MERGE_COUNTER || (is_about_ttl && rule.kind != MERGE_BOUNDED) || home_moves(m, k, rule)) &&
+        merge_may_extend(m, k->key);
   return rc;
 }
 
@@ -143,7 +149,7 @@ static struct merge_update adapt_update(const struct merge *m, const struct merg
   if (!m->record.extended || rule.kind != MERGE_HOME) return u;
   const struct merge_entry *winner = merge_winner(&m->record, &rule);
   if (u.kind == MERGE_MARK_EXPIRED && winner && winner->type) u.kind = MERGE_DELETE;
-  u.moves = merge_rows_match(&m->state.settings, ROW_RULE, k->key)->holder;
+  u.moves = home_moves(m, k, rule);
   return u;
 }
 

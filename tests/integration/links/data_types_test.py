@@ -150,6 +150,21 @@ def after_a_forced_move_the_whole_collection_of_the_new_home_wins(a, b):
     assert a.call("LINDEX", "own:both", 0) == "1"
 
 
+def after_a_forced_move_a_refund_of_the_old_home_undoes_no_payment(a, b):
+    link(a, b)
+    a.call("SET", "own:balance", 500)
+    reservation = a.call("DW.TOKEN")
+    a.call("DW.RESERVE", reservation, "own:balance", 60, 600_000)
+    with apart(a, b):
+        dabbawal("merge", "set", b.resp, "own", "home:n2", "--force")
+        assert b.call("DECRBY", "own:balance", 400) == 40
+        paid = b.call("TIME")
+        await_("a later time", lambda: int(a.call("TIME")[0]) > int(paid[0]))
+        a.call("DW.CANCEL", reservation)
+    await_replies((a, b), ["GET own:balance"], ["40"])
+    assert [conflict["value"] for conflict in conflicts(a)] == ["500"]
+
+
 def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):
     def write(node):
         node.pipeline(("DW.ONCE", node.call("DW.TOKEN"), "INCR", "count"), "RPUSH own:jobs job", "HINCRBY cart tea 5", "ZINCRBY board 5 asha")
@@ -165,4 +180,5 @@ def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):
 
 play(an_increment_adds_to_a_value_that_is_older_than_the_link,
      a_replay_does_not_repeat_what_a_link_has_brought_back, increments_of_fields_and_scores_add_up, all_clusters_round_a_score_alike, a_home_holds_every_type, large_collections_are_copied_in_parts,
+     after_a_forced_move_a_refund_of_the_old_home_undoes_no_payment,
      after_a_forced_move_the_whole_collection_of_the_new_home_wins, only_the_home_lets_a_write_wait_for_a_key)
