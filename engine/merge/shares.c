@@ -75,8 +75,12 @@ void shares_note_arrival(struct merge *m, struct write_view *v) {
   write_trigger_wake(v); /* a sale may be waiting for this stock */
   for (uint32_t i = 0; i < m->joined.sums_n; i++) {
     const struct merge_sum *sum = &m->joined.sums[i];
-    if (sum->account == MERGE_ACCOUNT_REQUESTS && sum->lsn > merge_record_sum_lsn(&m->record, sum))
-      contact_of(&m->contacts, sum->origin.cluster)->asked_ns = engine_mono_ns(m->engine);
+    if (sum->origin.cluster == m->state.cluster || sum->lsn <= merge_record_sum_lsn(&m->record, sum)) continue;
+    struct contact *c = contact_of(&m->contacts, sum->origin.cluster);
+    if (sum->account == MERGE_ACCOUNT_REQUESTS) c->asked_ns = engine_mono_ns(m->engine);
+    /* Links bring no progress while any rule differs, so the stock itself must count as an answer. */
+    if (sum->account == m->state.cluster && contact_note_progress(c, true, engine_mono_ns(m->engine)))
+      merge_tasks_rescan(m->engine);
   }
 }
 

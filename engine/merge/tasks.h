@@ -29,7 +29,7 @@ void merge_tasks_note_state(struct merge *);
 /* Call it before taking `amount` from the loaded record. Makes the write safe from failovers, makes it wait, or refuses
  * it. */
 int shares_prepare_sale(struct merge *, struct write_view *, struct slice key, uint64_t amount);
-/* Call it before `joined` replaces the loaded record. It notes the new requests. */
+/* Call it before `joined` replaces the loaded record. It notes the new requests and moves. */
 void shares_note_arrival(struct merge *, struct write_view *);
 /* Returns true if this cluster should give away some of the stock. Overwrites `scratch`. */
 bool shares_should_move(const struct merge *, struct slice key, const struct merge_record *,

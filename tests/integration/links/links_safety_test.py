@@ -197,11 +197,12 @@ def stock_moves_while_the_rules_of_other_keys_differ(a, b):
     a.call("DW.MERGE", "SET", "visits", "counter")
     for node, source in ((a, b), (b, a)):
         await_stop(node, source.name, "visits")
-    a.call("INCR", "stock")
+    a.call("INCRBY", "stock", 3)
     deliver(a, b)
-    clock.skip(3)
-    b.ask("DECRBY", "stock", 1)
-    await_("the stock", lambda: shares(a)["n1"] == 0)
+    for left in (2, 1, 0):
+        clock.skip(3)
+        with clock.slowed(10):
+            assert b.call("DECR", "stock") == left
 
 
 @clock.controlled()
