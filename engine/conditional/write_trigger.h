@@ -41,6 +41,8 @@ struct trigger_ops {
   bool (*ignores)(const dw_engine *, const uint8_t *body, size_t n, uint32_t ops);
   int (*check_waiting)(struct write_view *, const void *key, size_t klen);
   int (*check_increment)(struct write_view *, const void *key, size_t klen, bool is_fraction);
+  int (*check_past_deadline)(struct write_view *, const void *key, size_t klen, uint64_t deadline_ms);
+  int (*check_missing_key)(struct write_view *, uint8_t ns, const void *key, size_t klen);
   bool (*may_refund)(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
   int (*check_token)(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt,
                      bool has_key);
@@ -79,6 +81,12 @@ int write_view_note_ttl_change(struct write_view *, uint32_t op);
 /* Returns the error with which the trigger would refuse an increment of the key. For a decide function that must know
  * this in advance, or whose increment is a fraction. DW_CONFLICT means that the refusal is temporary. */
 int write_view_check_increment(struct write_view *, const void *key, size_t klen, bool is_fraction);
+/* Call it before a key is deleted because a client has given it an expiry time in the past. Returns DW_CONFLICT if that
+ * time may not have passed. */
+int write_view_check_past_deadline(struct write_view *, const void *key, size_t klen, uint64_t deadline_ms);
+/* For a delete of a key that the view does not show. Returns DW_OK if the trigger must see that delete all the same,
+ * and otherwise DW_NOT_FOUND, as it always does on a worker. It also has the errors of write_view_get. */
+int write_view_check_missing_key(struct write_view *, uint8_t ns, const void *key, size_t klen);
 /* Returns false if the reservation from this LSN may have ended in a history that this cluster has lost. */
 bool write_view_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
 /* Returns the error with which the trigger refuses all writes to the key until its settings change. For a write that is

@@ -108,6 +108,13 @@ static int begin_collection(struct local *l, const struct merge_key *k, const st
                                              .deadline_ms = c->head.deadline_ms});
 }
 
+static int change_deadline(struct local *l, const struct merge_key *k, uint64_t deadline_ms) {
+  int rc = local_load(l, k);
+  if (rc == DW_OK) rc = ttl_check_change(l->m, l->view, k->key, deadline_ms);
+  return rc ? rc
+            : local_update_loaded(l, k, &(struct merge_update){.kind = MERGE_SET_DEADLINE, .deadline_ms = deadline_ms});
+}
+
 /* Long keys and elements count several times, because their records must fit into one commit. */
 static uint64_t expiry_cost(const struct collection *c) {
   return c->count + (c->bytes + c->count * c->key.n) / BYTES_PER_RECORD;
@@ -197,8 +204,7 @@ int local_change_elements(struct local *l, const struct merge_key *k, const stru
   const bool compares = c->replaces || (!only_adds && (c->whole || !c->metadata.large));
   struct changed_element e;
   if (did == DID_HINCRBYFLOAT) return local_check_increment(&l->m->state, k->key, true);
-  if (did == DID_EXPIRE || did == DID_PERSIST)
-    return local_update(l, k, &(struct merge_update){.kind = MERGE_SET_DEADLINE, .deadline_ms = c->head.deadline_ms});
+  if (did == DID_EXPIRE || did == DID_PERSIST) return change_deadline(l, k, c->head.deadline_ms);
   int rc = c->replaces || !c->metadata.previous_count ? begin_collection(l, k, c) : DW_OK;
   if (rc == DW_OK && compares) rc = compare_fields(l, k, c->replaces);
   for (struct element_cursor at = {0}; rc == DW_OK && !c->replaces && change_next_element(c, &at, &e);)

@@ -1,6 +1,7 @@
 /* Turns the operations of a local write into updates of merge records, or refuses the write (merge.h). It looks only at
  * what the write logs, so it covers every API and every command. */
 #include "engine/clock/cluster_time.h"
+#include "engine/collections/records.h"
 #include "engine/commit/batch.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write.h"
@@ -161,14 +162,15 @@ static int put_string(struct local *l, const struct merge_key *k, const struct c
   if (rc == DW_OK && adds && !merge_rows_ready(&l->m->state.settings, k->key))
     rc = merge_key_adopt(l->m, l->view, l->out, k);
   if (rc == DW_OK) rc = local_load(l, k);
-  /* The commit does not show whether a home has computed the value from the old one. */
-  if (rc == DW_OK && (adds || rule.kind == MERGE_HOME)) rc = check_value_start(l, k, rule);
+  /* The commit does not show whether the value was computed from the old one, or set because that seemed missing. */
+  if (rc == DW_OK && (counts || rule.kind == MERGE_HOME)) rc = check_value_start(l, k, rule);
   if (rc) return rc;
   if (adds)
     u.kind = MERGE_ADD, u.delta = l->note->delta;
   else if ((counts || only_ttl) && keeps_value(l, rule, c))
     u.kind = MERGE_SET_DEADLINE;
-  return local_update_loaded(l, k, &u);
+  if (u.kind == MERGE_SET_DEADLINE) rc = ttl_check_change(l->m, l->view, k->key, u.deadline_ms);
+  return rc ? rc : local_update_loaded(l, k, &u);
 }
 
 /* ---- deletes --------------------------------------------------------------------------------------- */
@@ -184,6 +186,22 @@ static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete
   if ((rc = local_load(l, &k)) || !l->m->stored.len) return rc; /* no other cluster knows the key */
   const struct merge_update u = {.kind = reason == DELETE_EXPIRED ? MERGE_MARK_EXPIRED : MERGE_DELETE};
   return local_update_loaded(l, &k, &u);
+}
+
+/* A key that has expired here can live on in a cluster with a slower clock or a longer TTL, so its delete must travel.
+ */
+static int check_missing_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
+  struct merge *m = merge_of(write_view_engine(v));
+  const struct merge_key k = {.database = database_of_ns(ns), .key = {key, klen}};
+  const struct merge_rule rule = merge_rule_of(&m->state, k.key);
+  const struct keyspace space = merge_keyspace(v, NULL);
+  if (rule.kind == MERGE_HOME && (rule.cluster != m->state.cluster || recovery_waits(m, k.key))) return DW_NOT_FOUND;
+  m->fields.len = 0;
+  int rc = keyspace_get(&space, ns, k.key, &(struct value_head){0}, &m->fields);
+  if (rc != DW_NOT_FOUND || merge_rule_type(rule)) return rc;
+  rc = merge_key_load(m, v, &k);
+  if (rc) return rc == DW_INVALID ? DW_NOT_FOUND : rc; /* such a key is too long to have a record */
+  return merge_may_come_back(&m->record) ? DW_OK : DW_NOT_FOUND;
 }
 
 static int delete_in_prefix(struct local *l, dw_snapshot *keys, const struct change *c,
@@ -306,6 +324,8 @@ const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY
                                           .ignores = ignores,
                                           .check_waiting = check_waiting,
                                           .check_increment = check_key_increment,
+                                          .check_past_deadline = ttl_check_past_deadline,
+                                          .check_missing_key = check_missing_key,
                                           .may_refund = recovery_may_refund,
                                           .check_token = recovery_check_token,
                                           .use_token = token_times_note,

@@ -474,6 +474,11 @@ int merge_conflict_totals(const struct keyspace *, struct conflict_totals *);
 /* Call it before a local write starts an expired counter or collection again. Returns DW_CONFLICT if that would delete
  * it in a cluster with a slower clock. */
 int ttl_check_new_start(struct merge *, struct write_view *, struct slice key, uint64_t deadline_ms);
+/* Call it before a local write changes only the TTL. Returns DW_CONFLICT if the key would then end at once in a cluster
+ * with a faster clock. */
+int ttl_check_change(struct merge *, struct write_view *, struct slice key, uint64_t deadline_ms);
+/* The trigger's check_past_deadline. It needs no loaded key. */
+int ttl_check_past_deadline(struct write_view *, const void *key, size_t klen, uint64_t deadline_ms);
 
 /* Undoes an expiry in `joined` that had not seen this cluster's longer TTL, or that came early by this cluster's clock.
  * It then sets *changed, and the caller must make the record a write of its own. If an increment has since begun at 0,

@@ -6,17 +6,36 @@
 
 /* ---- wrong clocks ---------------------------------------------------------------------------------- */
 
+static int refuse(struct slice key, const char *event, uint64_t offset_ms, const char *direction) {
+  return dw_fail(DW_CONFLICT,
+                 "nothing was written: the key \"%s\" %s by this cluster's clock, but a linked cluster's "
+                 "clock is %llu seconds %s, so the write would delete what that cluster still shows. Correct the "
+                 "wrong clock. If that cluster is gone, remove its link; see `dabbawal link list`",
+                 merge_printable(key).text, event, (unsigned long long)(offset_ms / 1000), direction);
+}
+
 /* The commit of a prepared transaction was promised, so it is not refused. */
 int ttl_check_new_start(struct merge *m, struct write_view *v, struct slice key, uint64_t deadline_ms) {
   const uint64_t now_ms = write_view_now_ms(v);
   if (!deadline_passed(deadline_ms, now_ms) || write_view_locking(v)->releases) return DW_OK;
   const uint64_t slowest_ms = merge_slowest_ms(write_view_engine(v), now_ms);
   if (!slowest_ms || !merge_expires_early(&m->record, deadline_ms, m->state.cluster, slowest_ms)) return DW_OK;
-  return dw_fail(DW_CONFLICT,
-                 "nothing was written: the key \"%s\" has expired by this cluster's clock, but a linked cluster's "
-                 "clock is %llu seconds behind, so the write would delete what that cluster still shows. Correct the "
-                 "wrong clock. If that cluster is gone, remove its link; see `dabbawal link list`",
-                 merge_printable(key).text, (unsigned long long)((now_ms - slowest_ms) / 1000));
+  return refuse(key, "has expired", now_ms - slowest_ms, "behind");
+}
+
+int ttl_check_past_deadline(struct write_view *v, const void *key, size_t klen, uint64_t deadline_ms) {
+  const uint64_t now_ms = write_view_now_ms(v), slowest_ms = merge_slowest_ms(write_view_engine(v), now_ms);
+  if (!slowest_ms || deadline_ms <= slowest_ms + MERGE_EARLY_EXPIRY_MS) return DW_OK;
+  return refuse((struct slice){key, klen}, "would expire at once", now_ms - slowest_ms, "behind");
+}
+
+int ttl_check_change(struct merge *m, struct write_view *v, struct slice key, uint64_t deadline_ms) {
+  const uint64_t now_ms = write_view_now_ms(v), fastest_ms = merge_fastest_ms(m->engine);
+  if (fastest_ms == UINT64_MAX || fastest_ms <= now_ms + MERGE_EARLY_EXPIRY_MS || write_view_locking(v)->releases)
+    return DW_OK;
+  const struct merge_rule rule = merge_rule_of(&m->state, key);
+  if (!merge_ttl_ends_early(&m->record, &rule, deadline_ms, m->state.cluster, fastest_ms)) return DW_OK;
+  return refuse(key, "would get its TTL", fastest_ms - now_ms, "ahead");
 }
 
 static int log_replaced(struct merge *m, struct write_view *v, dw_batch *log, struct merge_rule rule) {

@@ -215,7 +215,8 @@ int recovery_check(const struct merge *m, struct slice key, const char *action) 
   if (s->recovery.is_replaced)
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this restored or replaced cluster cannot %s until it has caught up with the "
-                   "cluster %s, which knew its predecessor; see `dabbawal link list`",
+                   "cluster %s, which knew its predecessor. While another incarnation holds the name, waiting does not "
+                   "help; see `dabbawal merge status`",
                    action, name.text);
   return dw_fail(
       DW_CONFLICT,

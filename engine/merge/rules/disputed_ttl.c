@@ -54,6 +54,21 @@ static uint64_t end_ms_of(const struct merge_record *r, const struct merge_rule 
   return !shown.exists ? 0 : shown.deadline_ms ? shown.deadline_ms : UINT64_MAX;
 }
 
+bool merge_ttl_ends_early(const struct merge_record *r, const struct merge_rule *rule, uint64_t deadline_ms,
+                          uint64_t cluster, uint64_t fastest_ms) {
+  const uint64_t end_ms = end_ms_of(r, rule);
+  const struct merge_entry *version = merge_winner(r, rule);
+  if (!deadline_ms || deadline_ms > fastest_ms || end_ms <= fastest_ms) return false;
+  if (end_ms != UINT64_MAX) return has_write(r, cluster, false);
+  return merge_entry_has_value(version) && version->origin.cluster != cluster;
+}
+
+bool merge_may_come_back(const struct merge_record *r) {
+  for (uint32_t i = 0; i < r->entries_n; i++)
+    if (r->entries[i].expired) return true;
+  return merge_record_has_expired(r) && merge_has_steps(r);
+}
+
 /* A key that is created again has no TTL, with the earliest time that follows all that its cluster has seen. */
 static bool has_own_setting(const struct merge_record *r, uint64_t dropped_time) {
   uint64_t seen = greatest(dropped_time, r->expired_time);

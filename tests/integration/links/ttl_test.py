@@ -191,6 +191,62 @@ def a_fast_clock_cannot_start_a_key_again(a, b):
     await_("the write without the slower clock", lambda: "seconds behind" not in str(a.ask("INCR", "count")))
 
 
+def a_fast_clock_deletes_no_key_whose_time_has_not_come(a, b):
+    link(a, b)
+    fill_with_ttl(b, 1800)
+    b.pipeline("SET session 1", "SET over 1", "SET ended 1", "HSET cart:kept tea 1")
+    exchange(a, b)
+    restart_with_clock(a, "+1h")
+    exchange(a, b)
+    soon, dump = int(time.time()) + 1200, a.redis.dump("cart:kept")
+    for command in (("EXPIREAT", "session", soon), ("SET", "session", 2, "EXAT", soon), ("GETEX", "session", "EXAT", soon),
+                    ("EXPIREAT", "cart:kept", soon), ("RESTORE", "cart:kept", soon * 1000, dump, "REPLACE", "ABSTTL"),
+                    ("SET", "count", 0, "NX", "EX", 600)):
+        says(a.ask(*command), "seconds behind")
+    assert a.pipeline("EXPIRE over -1", ("EXPIREAT", "ended", int(time.time()))) == [1, 1]
+    exchange(a, b)
+    assert b.pipeline("MGET session count over ended", "HGET cart:kept tea") == [["1", "7", None, None], "1"]
+
+
+def a_slow_clock_cannot_end_the_keys_of_others(a, b):
+    a.env = faked_clock(FAKETIME="-1h")
+    link(a, b)
+    fill_with_ttl(b, 1800)
+    b.pipeline("SET session 1 EX 1800", "SET plain 1", "INCR count:new")
+    exchange(a, b)
+    for key in ("session", "plain", "cart", "board", "count"):
+        says(a.ask("EXPIRE", key, 600), "seconds ahead")
+    assert a.pipeline("EXPIRE session 7200", "SET mine 1", "EXPIRE mine 600", "EXPIRE count:new 600") == [1, "OK", 1, 1]
+    exchange(a, b)
+    assert b.call("EXISTS", "session", "plain", "cart", "board", "count") == 5
+
+
+def a_delete_reaches_a_key_that_only_a_fast_clock_hides(a, b):
+    keys = "session", "token", "cart", "board", "count"
+    link(a, b)
+    fill_with_ttl(b, 1800)
+    b.pipeline("SET session 1 EX 1800", "SET token 1 EX 1800")
+    exchange(a, b)
+    restart_with_clock(a, "+1h")
+    exchange(a, b)
+    assert a.pipeline("GETDEL token", ("DEL", *keys)) == [None, 0]
+    exchange(a, b)
+    assert b.call("EXISTS", *keys) == 0
+
+
+def a_logout_after_the_expiry_wins_over_a_touch(a, b):
+    keys = "session", "count", "kept"
+    link(a, b)
+    a.pipeline("SET session 1", "INCR count", "SET kept 1")
+    with apart(a, b):
+        expire_now(a, *keys)
+        assert a.call("DEL", "session", "count") == 0
+        follow_clock_of(b, a)
+        b.pipeline(*[("EXPIRE", key, 900) for key in keys])
+    await_replies((a, b), [("MGET", *keys)], [[None, None, "1"]])
+    assert b.call("DEL", "never", "own:never") == 0
+
+
 def a_clock_that_is_fast_when_the_first_link_is_added_deletes_nothing(a, b):
     b.env = faked_clock(FAKETIME="+1h")
     set_up(a, b)
@@ -283,6 +339,8 @@ def a_frozen_clock_gives_no_linked_key_a_ttl(a, b, restored):
 
 play(a_ttl_change_that_loses_to_a_shorter_one_is_logged, the_last_write_wins_again_once_a_fast_clock_is_gone,
      a_field_or_score_that_loses_some_steps_logs_only_those,
+     a_fast_clock_deletes_no_key_whose_time_has_not_come, a_slow_clock_cannot_end_the_keys_of_others,
+     a_delete_reaches_a_key_that_only_a_fast_clock_hides, a_logout_after_the_expiry_wins_over_a_touch,
      both_report_a_cluster_that_keeps_the_time_of_a_corrected_clock,
      a_fast_clock_cannot_start_a_key_again, a_stream_undoes_an_early_expiry, a_snapshot_undoes_an_early_expiry,
      a_clock_that_is_fast_when_the_first_link_is_added_deletes_nothing, a_frozen_clock_does_not_undo_an_expiry,

@@ -73,7 +73,8 @@ static int rewrite(struct key_command *e, const struct cmd *cmd, struct slice st
 
 /* Like rewrite, but deletes the key if the time has passed. */
 static int set_expiry(struct key_command *e, const struct cmd *cmd, struct slice stored, long long deadline_ms) {
-  if (deadline_ms <= (long long)key_command_now_ms(e)) return key_delete(e, cmd->argv[1], cmd->argl[1]);
+  if (deadline_ms <= (long long)key_command_now_ms(e))
+    return key_expire_now(e, cmd->argv[1], cmd->argl[1], deadline_ms > 0 ? (uint64_t)deadline_ms : 0);
   return rewrite(e, cmd, stored, (uint64_t)deadline_ms);
 }
 
@@ -109,6 +110,7 @@ static int expire_as(struct key_command *e, const struct cmd *cmd, struct expiry
   int rc = key_get_stored(e, cmd_arg(cmd, 1), &stored);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc || !conditions_check(all, (long long)e->deadline_ms, deadline_ms)) return resp_int(e->reply, 0);
+  if (w.from_now && deadline_ms <= (long long)key_command_now_ms(e)) deadline_ms = 0; /* it has passed on any clock */
   rc = set_expiry(e, cmd, stored, deadline_ms);
   return rc ? rc : resp_int(e->reply, 1);
 }

@@ -9,7 +9,7 @@ static int del(struct key_command *e, const struct cmd *cmd) {
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
     rc = key_exists(e, cmd->argv[i], cmd->argl[i]);
     if (rc == DW_OK) rc = key_delete(e, cmd->argv[i], cmd->argl[i]), count++;
-    if (rc == DW_NOT_FOUND) rc = DW_OK;
+    if (rc == DW_NOT_FOUND) rc = key_delete_missing(e, cmd->argv[i], cmd->argl[i]);
   }
   return rc ? rc : resp_int(e->reply, count);
 }

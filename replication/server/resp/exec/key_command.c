@@ -203,7 +203,8 @@ static int check_batch_size(const struct key_command *e) {
 
 /* `copy` means that the value does not outlive the command. A script's arguments never do. */
 static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
-  if (v->deadline_ms && deadline_passed(v->deadline_ms, key_command_now_ms(e))) return key_delete(e, v->key, v->klen);
+  if (v->deadline_ms && deadline_passed(v->deadline_ms, key_command_now_ms(e)))
+    return key_expire_now(e, v->key, v->klen, v->deadline_ms);
   int rc = batch_check_key(v->key, v->klen);
   if (rc) return rc;
   v->db = e->db;
@@ -233,12 +234,26 @@ int key_put_modified(struct key_command *e, const uint8_t *key, size_t klen, con
              true);
 }
 
-/* At a point, an increment would be logged as a plain put, which overwrites the steps of other clusters. */
-int key_check_increment(struct key_command *e, const uint8_t *key, size_t klen, bool is_fraction) {
-  if (e->log) return write_view_check_increment(e->log, key, klen, is_fraction);
+/* A job at a point cannot tell whether a key is linked. */
+static int leave_point_if_linked(struct key_command *e) {
   if (!(engine_features(e->job->server->e) & BLOCK_FEATURE_MULTI_PRIMARY)) return DW_OK;
   e->needs_log_order = true;
-  return dw_fail(DW_INVALID, "a counter cannot be changed by a read-only command");
+  return dw_fail(DW_INVALID, "a key cannot be changed by a read-only command");
+}
+
+/* At a point, an increment would be logged as a plain put, which overwrites the steps of other clusters. */
+int key_check_increment(struct key_command *e, const uint8_t *key, size_t klen, bool is_fraction) {
+  return e->log ? write_view_check_increment(e->log, key, klen, is_fraction) : leave_point_if_linked(e);
+}
+
+int key_expire_now(struct key_command *e, const uint8_t *key, size_t klen, uint64_t deadline_ms) {
+  const int rc = e->log ? write_view_check_past_deadline(e->log, key, klen, deadline_ms) : leave_point_if_linked(e);
+  return rc ? rc : key_delete(e, key, klen);
+}
+
+int key_delete_missing(struct key_command *e, const uint8_t *key, size_t klen) {
+  const int rc = e->log ? write_view_check_missing_key(e->log, database_ns(e->db), key, klen) : DW_NOT_FOUND;
+  return rc == DW_OK ? key_delete(e, key, klen) : rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 int key_put_incremented(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
