@@ -51,9 +51,20 @@ int write_view_check_past_deadline(struct write_view *v, const void *key, size_t
   return engine_write_trigger(v->e)->ops->check_past_deadline(v, key, klen, deadline_ms);
 }
 
+static int see_nothing(void *arg, const struct value_head *head, const char *value, size_t n) {
+  (void)arg, (void)head, (void)value, (void)n;
+  return DW_OK;
+}
+
 int write_view_check_missing_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
-  if (v->worker || !has_key(v->e, key, klen)) return DW_NOT_FOUND;
-  return engine_write_trigger(v->e)->ops->check_missing_key(v, ns, key, klen);
+  if (!write_view_has_trigger(v, key, klen) || write_view_check_waiting(v, key, klen)) return DW_NOT_FOUND;
+  int rc = write_view_get_expired(v, ns, key, klen, see_nothing, NULL);
+  if (rc != DW_NOT_FOUND || v->worker) return rc;
+  /* A worker skips the module's records, so reading them must not tie the write to the leader. */
+  const bool may_move = v->budget.state == BUDGET_RUNNING;
+  rc = engine_write_trigger(v->e)->ops->check_swept_key(v, ns, key, klen);
+  if (may_move) v->budget.state = BUDGET_RUNNING;
+  return rc;
 }
 
 int write_view_check_waiting(struct write_view *v, const void *key, size_t klen) {
@@ -82,7 +93,11 @@ int write_view_note_increment(struct write_view *v, uint32_t op, int64_t delta) 
 }
 
 int write_view_note_ttl_change(struct write_view *v, uint32_t op) {
-  return add_note(v, (struct operation_note){.op = op, .only_ttl = 1});
+  return add_note(v, (struct operation_note){.op = op, .kind = NOTE_TTL_CHANGE});
+}
+
+int write_view_note_miss(struct write_view *v, uint32_t op) {
+  return add_note(v, (struct operation_note){.op = op, .kind = NOTE_AFTER_MISS});
 }
 
 /* ---- running --------------------------------------------------------------------------------------- */

@@ -10,10 +10,11 @@
 #include "engine/conditional/conditional_write.h"
 #include "wal/format.h"
 
-/* What an operation does not show: that it is an increment, or changes only the expiry time of a string. */
+/* What the put of a string does not show. */
+enum operation_kind { NOTE_INCREMENT, NOTE_TTL_CHANGE, NOTE_AFTER_MISS };
 struct operation_note {
   uint32_t op;
-  uint32_t only_ttl; /* 0 or 1; the struct has no padding, so lists can be compared as bytes */
+  uint32_t kind; /* an operation_kind; the struct has no padding, so lists can be compared as bytes */
   int64_t delta;
 };
 
@@ -42,7 +43,8 @@ struct trigger_ops {
   int (*check_waiting)(struct write_view *, const void *key, size_t klen);
   int (*check_increment)(struct write_view *, const void *key, size_t klen, bool is_fraction);
   int (*check_past_deadline)(struct write_view *, const void *key, size_t klen, uint64_t deadline_ms);
-  int (*check_missing_key)(struct write_view *, uint8_t ns, const void *key, size_t klen);
+  /* Like write_view_check_missing_key, in the leader, for a key that the store no longer has. */
+  int (*check_swept_key)(struct write_view *, uint8_t ns, const void *key, size_t klen);
   bool (*may_refund)(struct write_view *, const void *key, size_t klen, dw_lsn reserved);
   int (*check_token)(struct write_view *, const dw_token *, const struct block_need *, enum token_attempt,
                      bool has_key);
@@ -78,14 +80,17 @@ bool write_view_has_trigger(struct write_view *, const void *key, size_t klen);
 bool write_view_has_element_trigger(struct write_view *, const void *key, size_t klen); /* see has_elements */
 /* Like write_view_note_increment, for a put that changes only the expiry time. */
 int write_view_note_ttl_change(struct write_view *, uint32_t op);
+/* The same for a put that may depend on its key being missing, as with SET NX or APPEND. */
+int write_view_note_miss(struct write_view *, uint32_t op);
 /* Returns the error with which the trigger would refuse an increment of the key. For a decide function that must know
  * this in advance, or whose increment is a fraction. DW_CONFLICT means that the refusal is temporary. */
 int write_view_check_increment(struct write_view *, const void *key, size_t klen, bool is_fraction);
 /* Call it before a key is deleted because a client has given it an expiry time in the past. Returns DW_CONFLICT if that
  * time may not have passed. */
 int write_view_check_past_deadline(struct write_view *, const void *key, size_t klen, uint64_t deadline_ms);
-/* For a delete of a key that the view does not show. Returns DW_OK if the trigger must see that delete all the same,
- * and otherwise DW_NOT_FOUND, as it always does on a worker. It also has the errors of write_view_get. */
+/* For a delete of a key that the view does not show. Returns DW_OK if the key has expired and the trigger must
+ * see that delete all the same, and otherwise DW_NOT_FOUND. A worker finds only keys that are not swept yet. It also
+ * has the errors of write_view_get. */
 int write_view_check_missing_key(struct write_view *, uint8_t ns, const void *key, size_t klen);
 /* Returns false if the reservation from this LSN may have ended in a history that this cluster has lost. */
 bool write_view_may_refund(struct write_view *, const void *key, size_t klen, dw_lsn reserved);

@@ -141,14 +141,15 @@ static int extend_record(struct merge *m, const struct merge_key *k, struct merg
   return rc;
 }
 
-/* The home's expiry of a collection leaves a tombstone, because a version that it has beaten has no elements. */
+/* The home's expiry of a collection leaves a tombstone, because a version that it has beaten has no elements. So does
+ * that of a new home's string, which would otherwise uncover a former home's value. */
 static struct merge_update adapt_update(const struct merge *m, const struct merge_key *k, struct merge_rule rule,
                                         struct merge_update u) {
   if (!m->record.extended && u.kind == MERGE_MARK_EXPIRED) u.kind = MERGE_EXPIRE;
   if (!m->record.extended && u.kind == MERGE_SET_DEADLINE && rule.kind != MERGE_COUNTER) u.kind = MERGE_PUT;
   if (!m->record.extended || rule.kind != MERGE_HOME) return u;
   const struct merge_entry *winner = merge_winner(&m->record, &rule);
-  if (u.kind == MERGE_MARK_EXPIRED && winner && winner->type) u.kind = MERGE_DELETE;
+  if (u.kind == MERGE_MARK_EXPIRED && winner && (winner->type || winner->moves)) u.kind = MERGE_DELETE;
   u.moves = home_moves(m, k, rule);
   return u;
 }

@@ -1,7 +1,6 @@
 /* Turns the operations of a local write into updates of merge records, or refuses the write (merge.h). It looks only at
  * what the write logs, so it covers every API and every command. */
 #include "engine/clock/cluster_time.h"
-#include "engine/collections/records.h"
 #include "engine/commit/batch.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write.h"
@@ -157,13 +156,15 @@ static int put_string(struct local *l, const struct merge_key *k, const struct c
   while (l->note != l->notes_end && l->note->op < c->index) l->note++;
   const bool has_note = l->note != l->notes_end && l->note->op == c->index;
   const bool counts = rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED;
-  const bool only_ttl = has_note && l->note->only_ttl, adds = has_note && !only_ttl && counts;
-  int rc = has_note && !only_ttl ? local_check_increment(&l->m->state, k->key, false) : DW_OK;
+  const bool only_ttl = has_note && l->note->kind == NOTE_TTL_CHANGE;
+  const bool follows_miss = has_note && l->note->kind == NOTE_AFTER_MISS;
+  const bool is_increment = has_note && l->note->kind == NOTE_INCREMENT, adds = is_increment && counts;
+  int rc = is_increment ? local_check_increment(&l->m->state, k->key, false) : DW_OK;
   if (rc == DW_OK && adds && !merge_rows_ready(&l->m->state.settings, k->key))
     rc = merge_key_adopt(l->m, l->view, l->out, k);
   if (rc == DW_OK) rc = local_load(l, k);
-  /* The commit does not show whether the value was computed from the old one, or set because that seemed missing. */
-  if (rc == DW_OK && (counts || rule.kind == MERGE_HOME)) rc = check_value_start(l, k, rule);
+  /* The commit does not show whether a home has computed the value from the old one. */
+  if (rc == DW_OK && (adds || follows_miss || rule.kind == MERGE_HOME)) rc = check_value_start(l, k, rule);
   if (rc) return rc;
   if (adds)
     u.kind = MERGE_ADD, u.delta = l->note->delta;
@@ -188,18 +189,12 @@ static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete
   return local_update_loaded(l, &k, &u);
 }
 
-/* A key that has expired here can live on in a cluster with a slower clock or a longer TTL, so its delete must travel.
- */
-static int check_missing_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
+/* A string that has expired here can live on in a cluster with a longer TTL, so its delete must travel. */
+static int check_swept_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
   struct merge *m = merge_of(write_view_engine(v));
   const struct merge_key k = {.database = database_of_ns(ns), .key = {key, klen}};
-  const struct merge_rule rule = merge_rule_of(&m->state, k.key);
-  const struct keyspace space = merge_keyspace(v, NULL);
-  if (rule.kind == MERGE_HOME && (rule.cluster != m->state.cluster || recovery_waits(m, k.key))) return DW_NOT_FOUND;
-  m->fields.len = 0;
-  int rc = keyspace_get(&space, ns, k.key, &(struct value_head){0}, &m->fields);
-  if (rc != DW_NOT_FOUND || merge_rule_type(rule)) return rc;
-  rc = merge_key_load(m, v, &k);
+  if (merge_rule_type(merge_rule_of(&m->state, k.key))) return DW_NOT_FOUND;
+  const int rc = merge_key_load(m, v, &k);
   if (rc) return rc == DW_INVALID ? DW_NOT_FOUND : rc; /* such a key is too long to have a record */
   return merge_may_come_back(&m->record) ? DW_OK : DW_NOT_FOUND;
 }
@@ -325,7 +320,7 @@ const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY
                                           .check_waiting = check_waiting,
                                           .check_increment = check_key_increment,
                                           .check_past_deadline = ttl_check_past_deadline,
-                                          .check_missing_key = check_missing_key,
+                                          .check_swept_key = check_swept_key,
                                           .may_refund = recovery_may_refund,
                                           .check_token = recovery_check_token,
                                           .use_token = token_times_note,

@@ -9,7 +9,7 @@
 static int refuse(struct slice key, const char *event, uint64_t offset_ms, const char *direction) {
   return dw_fail(DW_CONFLICT,
                  "nothing was written: the key \"%s\" %s by this cluster's clock, but a linked cluster's "
-                 "clock is %llu seconds %s, so the write would delete what that cluster still shows. Correct the "
+                 "clock is %llu seconds %s, so the write could delete what that cluster still shows. Correct the "
                  "wrong clock. If that cluster is gone, remove its link; see `dabbawal link list`",
                  merge_printable(key).text, event, (unsigned long long)(offset_ms / 1000), direction);
 }

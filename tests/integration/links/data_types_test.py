@@ -161,8 +161,11 @@ def after_a_forced_move_a_refund_of_the_old_home_undoes_no_payment(a, b):
         paid = b.call("TIME")
         await_("a later time", lambda: int(a.call("TIME")[0]) > int(paid[0]))
         a.call("DW.CANCEL", reservation)
-    await_replies((a, b), ["GET own:balance"], ["40"])
-    assert [conflict["value"] for conflict in conflicts(a)] == ["500"]
+        b.call("SET", "own:lock", "new", "PX", 1)
+        await_("the sweep", lambda: b.redis.info("stats")["expired_keys"])
+        a.call("SET", "own:lock", "old")
+    await_replies((a, b), ["MGET own:balance own:lock"], [["40", None]])
+    assert sorted(conflict["value"] for conflict in conflicts(a)) == ["500", "old"]
 
 
 def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):

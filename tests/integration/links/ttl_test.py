@@ -194,18 +194,18 @@ def a_fast_clock_cannot_start_a_key_again(a, b):
 def a_fast_clock_deletes_no_key_whose_time_has_not_come(a, b):
     link(a, b)
     fill_with_ttl(b, 1800)
-    b.pipeline("SET session 1", "SET over 1", "SET ended 1", "HSET cart:kept tea 1")
+    b.pipeline("SET session 1", "SET over 1", "SET ended 1", "SET lock 1 EX 1800", "SET replaced 1 EX 1800", "HSET cart:kept tea 1")
     exchange(a, b)
     restart_with_clock(a, "+1h")
     exchange(a, b)
     soon, dump = int(time.time()) + 1200, a.redis.dump("cart:kept")
     for command in (("EXPIREAT", "session", soon), ("SET", "session", 2, "EXAT", soon), ("GETEX", "session", "EXAT", soon),
                     ("EXPIREAT", "cart:kept", soon), ("RESTORE", "cart:kept", soon * 1000, dump, "REPLACE", "ABSTTL"),
-                    ("SET", "count", 0, "NX", "EX", 600)):
+                    ("SET", "count", 0, "NX", "EX", 600), ("SET", "lock", 2, "NX"), ("APPEND", "lock", 2)):
         says(a.ask(*command), "seconds behind")
-    assert a.pipeline("EXPIRE over -1", ("EXPIREAT", "ended", int(time.time()))) == [1, 1]
+    assert a.pipeline("EXPIRE over -1", ("EXPIREAT", "ended", int(time.time())), "SET replaced 2") == [1, 1, "OK"]
     exchange(a, b)
-    assert b.pipeline("MGET session count over ended", "HGET cart:kept tea") == [["1", "7", None, None], "1"]
+    assert b.pipeline("MGET session count lock over ended replaced", "HGET cart:kept tea") == [["1", "7", "1", None, None, "2"], "1"]
 
 
 def a_slow_clock_cannot_end_the_keys_of_others(a, b):
@@ -225,13 +225,13 @@ def a_delete_reaches_a_key_that_only_a_fast_clock_hides(a, b):
     keys = "session", "token", "cart", "board", "count"
     link(a, b)
     fill_with_ttl(b, 1800)
-    b.pipeline("SET session 1 EX 1800", "SET token 1 EX 1800")
+    b.pipeline("SET session 1 EX 1800", "SET token 1 EX 1800", ("SADD", "tags", *range(3000)), "EXPIRE tags 1800")
     exchange(a, b)
     restart_with_clock(a, "+1h")
     exchange(a, b)
-    assert a.pipeline("GETDEL token", ("DEL", *keys)) == [None, 0]
+    assert a.pipeline("GETDEL token", ("DEL", *keys), "DEL tags") == [None, 0, 0]  # the last one needs a worker
     exchange(a, b)
-    assert b.call("EXISTS", *keys) == 0
+    assert b.call("EXISTS", *keys, "tags") == 0
 
 
 def a_logout_after_the_expiry_wins_over_a_touch(a, b):

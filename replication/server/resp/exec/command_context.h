@@ -87,8 +87,8 @@ int key_put_part(struct key_command *, const uint8_t *key, size_t klen, size_t o
 int key_delete(struct key_command *, const uint8_t *key, size_t klen);
 /* Deletes a key that a client has given this time, which has passed. It fails if a linked cluster's clock disagrees. */
 int key_expire_now(struct key_command *, const uint8_t *key, size_t klen, uint64_t deadline_ms);
-/* For a delete of a key that was not found. It logs one if a linked cluster may still have the key, unless this is a
- * large or long command. */
+/* For a delete of a key that was not found. It logs one if a linked cluster may still have the key, except at a
+ * point. */
 int key_delete_missing(struct key_command *, const uint8_t *key, size_t klen);
 /* Adds the value that the job has put for the key, if any, to its batch, so that a write that goes straight to the
  * batch comes after it. */

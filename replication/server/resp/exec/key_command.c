@@ -173,6 +173,7 @@ static int add_to_batch(struct key_command *e, const struct overlay_entry *v) {
     rc = value_needs_head(&head) ? batch_put_head(e->out, e->out->tag, ns, v->key, v->klen, &head, v->val, v->vlen)
                                  : batch_put_in(e->out, ns, v->key, v->klen, v->val, v->vlen);
   if (rc == DW_OK && v->only_ttl) return write_view_note_ttl_change(e->log, dw_batch_count(e->out) - 1);
+  if (rc == DW_OK && v->follows_miss) return write_view_note_miss(e->log, dw_batch_count(e->out) - 1);
   if (rc || !v->is_increment || !e->sums) return rc;
   counter_record_delta(e->sums, dw_batch_count(e->out) - 1, v->delta);
   return write_view_note_increment(e->log, dw_batch_count(e->out) - 1, v->delta);
@@ -213,6 +214,7 @@ static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
   /* Each write to a linked key is logged, so that an increment stays one if another command follows it. */
   const bool is_linked = e->log && write_view_has_trigger(e->log, v->key, v->klen);
   v->only_ttl = is_linked && e->only_ttl;
+  v->follows_miss = is_linked && e->looks > e->hits && !v->is_increment;
   if (is_linked || !buffers_puts(e)) return add_to_batch(e, v);
   rc = overlay_set(&e->over, v, copy || e->script);
   return rc ? rc : check_batch_size(e);

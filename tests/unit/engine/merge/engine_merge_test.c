@@ -720,6 +720,39 @@ START_TEST(folded_steps_that_a_set_has_not_seen_are_logged) {
 }
 END_TEST
 
+static bool has_fold(int i) {
+  struct merge_record r = {0};
+  bool found = false;
+  size_t n;
+  dw_iter *it;
+  OK(engine_iter(engines[i], NULL, NS_MERGE_STATE, NULL, true, &it));
+  for (dw_iter_seek_first(it); dw_iter_valid(it); dw_iter_next(it)) {
+    const char *bytes = dw_iter_value(it, &n);
+    OK(merge_record_decode(&r, bytes, n));
+    for (uint32_t k = 0; k < r.entries_n; k++) found |= r.entries[k].kind == MERGE_FOLDED;
+  }
+  dw_iter_destroy(it);
+  merge_record_free(&r);
+  return found;
+}
+
+/* The cluster that deletes the counter hears only from the snapshot that the origin of its steps is retired. */
+START_TEST(folded_steps_that_a_delete_has_seen_are_not_logged) {
+  const int folder = first_by_id(), other = (folder + 1) % CLUSTERS, third = (folder + 2) % CLUSTERS;
+  AWAIT("the support for extended records", (exchange(), !status(folder).older_clusters));
+  OK(add(folder, "xc", 5));
+  restart(folder);
+  OK(set(folder, "x1", "v"));
+  pull(other, folder), pull(third, folder);
+  pull(folder, other), pull(folder, third);
+  OK(del(other, "xc"));
+  AWAIT("the fold", (pass_week(), has_fold(folder)));
+  pull(other, folder);
+  ck_assert(has_fold(other));
+  ck_assert_uint_eq(status(other).conflicts, 0);
+}
+END_TEST
+
 /* B drops the tombstone because A had it. A then loses it, and writes a value that the tombstone beats. */
 START_TEST(a_write_after_a_lost_delete_ends_the_same_everywhere) {
   streams = true;
@@ -1553,6 +1586,7 @@ int main(void) {
   tcase_add_test(t, old_origins_are_retired);
   tcase_add_test(t, a_restored_cluster_does_not_count_folded_steps_twice);
   tcase_add_test(t, folded_steps_that_a_set_has_not_seen_are_logged);
+  tcase_add_test(t, folded_steps_that_a_delete_has_seen_are_not_logged);
   tcase_add_test(t, a_write_after_a_lost_loser_ends_the_same_everywhere);
   tcase_add_test(t, a_deleted_counter_waits_for_a_cluster_that_is_away);
   tcase_add_test(t, steps_are_not_folded_while_a_failover_can_lose_them);
