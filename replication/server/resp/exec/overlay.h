@@ -11,7 +11,7 @@
 #include "wal/format.h"
 
 struct overlay_entry {
-  struct hash_link link;    /* overlay.c's */
+  struct hash_link link; /* overlay.c's */
   const uint8_t *key, *val; /* val NULL: deleted */
   size_t klen, vlen;
   uint64_t deadline_ms;
@@ -24,14 +24,14 @@ struct overlay_entry {
   bool splits;       /* it is to be stored in pieces (data_commands/long_strings.h) */
   /* overlay.c's */
   uint32_t flushes; /* of its database, before it */
-  uint8_t *copy;    /* the key followed by the value; NULL: both are borrowed */
+  uint8_t *copy; /* the key followed by the value; NULL: both are borrowed */
   size_t copy_cap;
 };
 
 /* It starts zeroed. */
 struct overlay {
   struct hash_index index; /* an array of the entries, in the order in which the keys were first written */
-  size_t bytes;            /* the total length of the keys and values of the entries */
+  size_t bytes; /* the total length of the keys and values of the entries */
   uint32_t flushes[DATABASES];
 };
 
