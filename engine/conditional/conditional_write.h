@@ -44,6 +44,8 @@ int write_view_get_any(struct write_view *, uint8_t ns, const void *key, size_t 
 /* Like write_view_get_any, but also finds a key that has expired and is not deleted yet. */
 int write_view_get_expired(struct write_view *, uint8_t ns, const void *key, size_t klen, write_view_value_fn,
                            void *arg);
+/* The write_view_value_fn of a caller that only asks whether a key exists. */
+int write_view_ignore_value(void *arg, const struct value_head *head, const char *val, size_t n);
 /* Makes write_view_get use keys that were loaded in advance (read/prefetch.h). Without that, all writers wait while the
  * log leader reads a key from disk. The set may be NULL, and must stay valid until `decide` returns. */
 void write_view_use_prefetched(struct write_view *, const struct prefetch_set *);

@@ -51,14 +51,9 @@ int write_view_check_past_deadline(struct write_view *v, const void *key, size_t
   return engine_write_trigger(v->e)->ops->check_past_deadline(v, key, klen, deadline_ms);
 }
 
-static int see_nothing(void *arg, const struct value_head *head, const char *value, size_t n) {
-  (void)arg, (void)head, (void)value, (void)n;
-  return DW_OK;
-}
-
 int write_view_check_missing_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
   if (!write_view_has_trigger(v, key, klen) || write_view_check_waiting(v, key, klen)) return DW_NOT_FOUND;
-  int rc = write_view_get_expired(v, ns, key, klen, see_nothing, NULL);
+  int rc = write_view_get_expired(v, ns, key, klen, write_view_ignore_value, NULL);
   if (rc != DW_NOT_FOUND || v->worker) return rc;
   /* A worker skips the module's records, so reading them must not tie the write to the leader. */
   const bool may_move = v->budget.state == BUDGET_RUNNING;

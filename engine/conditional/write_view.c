@@ -262,7 +262,7 @@ int write_view_key_snapshot(struct write_view *v, uint8_t ns, dw_snapshot **out)
   return waits_for ? not_yet(v, waits_for) : rc;
 }
 
-static int see_nothing(void *arg, const struct value_head *head, const char *val, size_t n) {
+int write_view_ignore_value(void *arg, const struct value_head *head, const char *val, size_t n) {
   (void)arg, (void)head, (void)val, (void)n;
   return DW_OK;
 }
@@ -273,7 +273,7 @@ int write_view_find_hint(struct write_view *v, const uint8_t hint[2]) {
   const uint32_t bit = 1u << hint[0] % 32;
   uint32_t uncached = 0, *known = v->worker ? &uncached : &v->e->conditional_writes->hinted[hint[1]];
   if (*known & bit) return DW_OK;
-  const int rc = look(v, key, sizeof key, &(struct seeing){.see = see_nothing});
+  const int rc = look(v, key, sizeof key, &(struct seeing){.see = write_view_ignore_value});
   if (rc == DW_OK && !(v->own_writes && recent_writes_find(v->own_writes, key, sizeof key))) *known |= bit;
   return rc;
 }

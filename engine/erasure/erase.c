@@ -328,17 +328,12 @@ struct late_keys {
   int rc;
 };
 
-static int see_nothing(void *arg, const struct value_head *head, const char *value, size_t n) {
-  (void)arg, (void)head, (void)value, (void)n;
-  return DW_OK;
-}
-
 /* Returns true if the commit is full. */
 static bool delete_late_key(void *arg, const struct logged_op *op) {
   struct late_keys *l = arg;
   const struct slice key = {op->key + 1, op->klen - 1};
   if (l->rc || op->to || !ns_is_database(op->key[0]) || !covers(l->q, key)) return false;
-  const int rc = write_view_get_expired(l->v, op->key[0], key.data, key.n, see_nothing, NULL);
+  const int rc = write_view_get_expired(l->v, op->key[0], key.data, key.n, write_view_ignore_value, NULL);
   if (rc != DW_NOT_FOUND) l->rc = rc ? rc : batch_delete_in(l->out, op->key[0], key.data, key.n);
   return !l->rc && l->out->body.len > LATE_DELETES_BYTES;
 }

@@ -135,11 +135,6 @@ int merge_log_lost_ttl(struct merge *m, struct write_view *v, dw_batch *out, con
   return log_text(m, v, out, *loser, loser, text, IS_DESCRIPTION);
 }
 
-static int ignore_value(void *arg, const struct value_head *head, const char *val, size_t n) {
-  (void)arg, (void)head, (void)val, (void)n;
-  return DW_OK;
-}
-
 int merge_delete_conflict(struct write_view *v, dw_batch *out, uint64_t id) {
   uint8_t key[ID_KEY_BYTES];
   struct conflict_totals t;
@@ -149,7 +144,7 @@ int merge_delete_conflict(struct write_view *v, dw_batch *out, uint64_t id) {
   if (rc == DW_OK) rc = batch_delete_in(out, NS_CONFLICTS, key, sizeof key);
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
   while (t.dropped < t.last && write_view_get(v, NS_CONFLICTS, id_key(t.dropped + 1, key).data, sizeof key,
-                                              ignore_value, NULL) == DW_NOT_FOUND)
+                                              write_view_ignore_value, NULL) == DW_NOT_FOUND)
     t.dropped++;
   return put_totals(out, &t);
 }
