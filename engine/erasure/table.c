@@ -170,10 +170,10 @@ int erasure_load_some_open(dw_snapshot *snapshot, size_t limit, struct erasure_s
 int erasures_changed(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, struct erasure_set *set) {
   struct keyspace k = {.snapshot = snapshot};
   struct erasure_summary s;
-  int rc = erasure_summary_applied(e, &s);
+  /* A snapshot can have the first erasure before the engine has published that feature. */
+  int rc = snapshot ? erasure_summary_get(&k, &s) : erasure_summary_applied(e, &s);
   if (rc || s.changed_lsn <= *lsn) return rc;
-  if (!snapshot) rc = dw_snapshot_create(e, NULL, &k.snapshot);
-  if (rc == DW_OK) rc = erasure_summary_get(&k, &s);
+  if (!snapshot && (rc = dw_snapshot_create(e, NULL, &k.snapshot)) == DW_OK) rc = erasure_summary_get(&k, &s);
   if (rc == DW_OK) rc = load_after(k.snapshot, false, *lsn, set);
   if (rc == DW_OK) rc = load_after(k.snapshot, true, *lsn, set);
   if (rc == DW_OK) *lsn = s.changed_lsn;

@@ -3,6 +3,7 @@
 #include "dabbawal_collections.h"
 #include "dabbawal_erasure.h"
 #include "dabbawal_merge.h"
+#include "engine/apply/apply_listeners.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
@@ -107,6 +108,29 @@ START_TEST(a_key_that_is_written_and_expires_during_the_first_pass_is_deleted) {
 }
 END_TEST
 
+/* A listener runs after the store's write, and before the engine publishes the commit's LSN and features. */
+static void load_erasures(void *set, const struct applied_commit *commit) {
+  dw_snapshot *snapshot;
+  OK(dw_snapshot_create(e, NULL, &snapshot));
+  ck_assert_uint_ge(dw_snapshot_lsn(snapshot), commit->lsn);
+  OK(erasures_changed(e, snapshot, &(dw_lsn){0}, set));
+  dw_snapshot_destroy(snapshot);
+}
+
+/* A link reads the erasures once for each snapshot, so it would never send one that it has missed there. */
+START_TEST(a_snapshot_shows_the_first_erasure_as_soon_as_it_has_its_commit) {
+  struct erasure_set set = {0};
+  struct apply_listener listener = {.applied = load_erasures, .arg = &set};
+  open_engine();
+  apply_listener_add(e, &listener);
+  apply_listeners_demand(e, 1);
+  OK(dw_erase(e, NULL, "card", 4, 0, NULL));
+  apply_listener_remove(e, &listener);
+  ck_assert_uint_eq(erasure_set_count(&set), 1);
+  buf_free(&set.bytes);
+}
+END_TEST
+
 static int decide_link(void *arg, struct write_view *v, dw_batch *out) {
   static const dw_bytes prefix = {"c", 1};
   (void)arg;
@@ -157,6 +181,7 @@ int main(void) {
   tcase_add_checked_fixture(t, own_time_start, engine_fixture_end);
   tcase_add_test(t, the_sweep_logs_no_fields_that_it_has_scanned_before_an_erasure);
   tcase_add_test(t, a_key_that_is_written_and_expires_during_the_first_pass_is_deleted);
+  tcase_add_test(t, a_snapshot_shows_the_first_erasure_as_soon_as_it_has_its_commit);
   tcase_add_test(t, the_record_of_an_unlinked_counter_does_not_wait_for_the_upkeep);
   tcase_add_test(t, the_upkeep_deletes_an_unlinked_record_that_it_cannot_decode);
   suite_add_tcase(s, t);
