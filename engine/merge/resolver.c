@@ -32,8 +32,8 @@ static int keep_result(const dw_merge_version *result, struct resolution *r) {
   r->deleted = result->deleted != 0;
   r->deadline_ms = result->deadline_ms;
   if (r->deleted || !result->value.size) return DW_OK;
-  if (!result->value.data || result->value.size > DW_MAX_VALUE_BYTES)
-    return dw_fail(DW_INVALID, "its result is NULL or larger than %u bytes", DW_MAX_VALUE_BYTES);
+  if (!result->value.data || result->value.size > DW_MAX_LINKED_VALUE_BYTES)
+    return dw_fail(DW_INVALID, "its result is NULL or larger than %u bytes", DW_MAX_LINKED_VALUE_BYTES);
   return buf_append(&r->value, result->value.data, result->value.size);
 }
 
@@ -95,7 +95,7 @@ int resolver_write(struct merge *m, struct write_view *v, dw_batch *out, const s
   if (rc == DW_OK) rc = merge_join(&m->joined, &seen, &m->record, &changed);
   merge_record_free(&seen);
   if (rc || !resolver_is_needed(&m->state, rule, &m->record)) return rc;
-  if (changed) {
+  if (changed || m->record_bytes > DW_MAX_LINKED_VALUE_BYTES) { /* a commit that is too large would fail for all keys */
     merge_tasks_note_record(m, &m->record);
     return DW_OK;
   }

@@ -120,6 +120,13 @@ def stock_resolvers_and_mistakes(a, b):
     b.redis.set("best:asha", 7)
     set_links("resume", a, b)
     await_("the resolver's result", lambda: b.redis.get("best:asha") == b"9")
+    a.call("DW.RESOLVER", "SET", "best:", "return KEYS[1] == 'best:huge' and string.rep('x', 9 * 2^20) or 'resolved'")
+    set_links("pause", a, b)
+    for node in a, b:
+        node.call("MSET", "best:huge", node.name, "best:small", node.name)
+    set_links("resume", a, b)
+    await_("the conflict after one whose result is too large", lambda: b.redis.get("best:small") == b"resolved")
+    await_("the warning", lambda: "a merge resolver failed" in a.log())
     dabbawal("merge", "remove-resolver", a.resp, "best:")
     says(dabbawal("merge", "resolvers", a.resp), "no resolvers")
     assert listed("merge", "status", a.resp)["name"] == "1"
