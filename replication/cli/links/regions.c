@@ -271,7 +271,9 @@ static int check_cluster(const struct region *r) {
   for (const struct region *earlier = n; earlier < r; earlier++)
     if (same(earlier->incarnation, r->incarnation) || same(name_of(earlier), r->name))
       return REFUSE("%s and %s are the same cluster, or the name %s is in use", earlier->nodes, r->nodes, r->name);
-  if (r->replaced) return REFUSE("another cluster has replaced %s at %s", r->name, r->nodes);
+  if (r->replaced && !(job.replaces && link_flag.force))
+    return REFUSE("another cluster has replaced %s at %s, or it is itself a replacement that is not accepted yet%s",
+                  r->name, r->nodes, job.replaces ? ". If all regions were restored, use --force" : "");
   EACH(l, r->links) {
     if (job.replaces && !link_flag.force && check_old_link(r, l)) return DW_INVALID;
     is_taken |= !job.replaces && pulls_from(l, n) && !share_a_node(l->remotes, n->nodes);
@@ -393,8 +395,9 @@ __attribute__((format(printf, 3, 4))) static int change(const struct region *r, 
 /* A home that has moved since a backup is left to the links. They deliver the move after the old home's writes. */
 static int set_rule(const char *prefix, const char *text) {
   const struct region *n = job.fresh;
-  const char *own = rule_of(n, prefix, true), *force = begins(text, "home:") ? "FORCE" : NULL;
-  if (own && (same(own, text) || (force && n->is_linked && begins(own, "home:")))) return DW_OK;
+  const bool is_home = begins(text, "home:");
+  const char *own = rule_of(n, prefix, true), *force = is_home || same(text, "none") ? "FORCE" : NULL;
+  if (own && (same(own, text) || (is_home && n->is_linked && begins(own, "home:")))) return DW_OK;
   if (own && !job.replaces)
     return REFUSE("%s has the rule %s for the prefix \"%s\", but the others have %s; remove it", n->nodes, own, prefix,
                   text);
@@ -480,6 +483,12 @@ static int remove_spare(const struct region *r, const char *name, const char *wh
   return change(r, WORDS("DW.LINK", "REMOVE", name), what ? "%s %s" : NULL, what, name);
 }
 
+/* A backup may also have the addresses of another region that was lost. */
+static bool has_old_addresses(const struct link *l, const struct region *remote) {
+  if (remote == job.fresh) return !same(l->remotes, remote->nodes);
+  return job.replaces && same(l->state, "connecting") && !share_a_node(l->remotes, remote->nodes);
+}
+
 /* A link's addresses cannot be changed, so it is removed and added. A spare link keeps its settings meanwhile. */
 static int move_link(const struct region *r, const struct link *l, const struct region *remote) {
   char name[DW_LINK_NAME_BYTES + sizeof SPARE];
@@ -490,7 +499,7 @@ static int move_link(const struct region *r, const struct link *l, const struct 
     if (!has_link(r, name)) rc = add_link(r, l, name, remote->nodes, "move");
     return rc ? rc : remove_spare(r, l->name, "remove the spare link");
   }
-  if (remote != job.fresh || same(l->remotes, remote->nodes))
+  if (!has_old_addresses(l, remote))
     return same(l->state, "paused") ? change(r, WORDS("DW.LINK", "RESUME", l->name), "resume the link %s", l->name)
                                     : DW_OK;
   snprintf(name, sizeof name, "%s" SPARE, l->name);

@@ -273,6 +273,30 @@ def two_regions_are_lost_at_once(mumbai, chennai, delhi, new_mumbai, new_chennai
         assert new_chennai.call("DECRBY", "shop:stock", 90) == 0
 
 
+def restore_elsewhere(lost, restored):
+    url = f"file://{lost.processes.dir}/archive-{lost.name}"
+    dabbawal("backup", url, "--from", lost.resp)
+    dabbawal("restore", url, restored.dir, "--go-on")
+
+
+def all_regions_are_restored_at_new_addresses(mumbai, chennai, new_mumbai, new_chennai):
+    start_shop(mumbai, chennai)
+    restore_elsewhere(mumbai, new_mumbai)
+    mumbai.call("DECRBY", "shop:balance", 100)
+    await_("the payment", lambda: chennai.call("GET", "shop:balance") == "400")
+    restore_elsewhere(chennai, new_chennai)
+    for lost in mumbai, chennai:
+        lost.kill()
+    for node in new_mumbai, new_chennai:
+        node.start(*FAST)
+    refused("If all regions were restored, use --force", "replace", new_mumbai, "mumbai", new_chennai)
+    says(link("replace", new_mumbai, "mumbai", new_chennai, "--force", "--timeout", "0s", code=1), "mumbai: move the link chennai")
+    says(new_mumbai.ask("DECRBY", "shop:balance", 100), "CONFLICT")
+    link("replace", new_chennai, "chennai", new_mumbai, "--force")
+    link("replace", new_mumbai, "mumbai", new_chennai)
+    assert new_mumbai.call("DECRBY", "shop:balance", 100) == 300 and new_chennai.call("GET", "shop:stock") == "90"
+
+
 def a_hub_is_replaced_while_a_region_with_other_keys_is_down(hub, east, west, reports, rebuilt):
     def set_up_west_keys(node):
         dabbawal("merge", "name", node.resp, "hub")
@@ -315,4 +339,4 @@ def a_listed_cluster_that_shared_nothing_with_the_lost_one_stays_as_it_is(hub, e
 
 
 play(a_listed_cluster_that_shared_nothing_with_the_lost_one_stays_as_it_is, a_hub_is_replaced_while_a_region_with_other_keys_is_down, the_runbook_works, two_regions_are_lost_at_once, a_backup_replaces_a_region_after_an_interruption, a_region_of_two_nodes_is_rebuilt_at_its_addresses,
-     mistakes_change_nothing, clusters_with_their_own_users_and_certificates, a_lost_collection_is_only_described)
+     all_regions_are_restored_at_new_addresses, mistakes_change_nothing, clusters_with_their_own_users_and_certificates, a_lost_collection_is_only_described)
