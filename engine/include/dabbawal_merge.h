@@ -65,7 +65,9 @@ DW_API int dw_merge_relink(dw_engine *, const void *prefix, size_t prefix_len, u
  * linked keys. `rule` is "lww", "prefer:CLUSTER", "home:CLUSTER", "counter", "set", "hash", "zset", "bounded" or
  * "script:CLUSTER"; "none" removes the prefix's rule, or returns DW_NOT_FOUND.
  * Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
- * links pass it on. DW_MERGE_FORCE moves a home without its consent; writes that only the old home has may then
+ * links pass it on. After any other change that makes this cluster a home, its writes to these keys wait for the other
+ * clusters to confirm the rule, and fail with DW_CONFLICT after 5 seconds at most. DW_MERGE_FORCE ends that wait, and
+ * moves a home without its consent; writes that only the old home has may then
  * conflict. It also accepts a home that this cluster does not know. Errors: DW_INVALID (an unknown rule or home, too
  * many rules, or linked keys that the new rule cannot merge), DW_NOT_HOME (another cluster is the home), DW_CONFLICT if
  * this cluster would stop being the home of a counter with an open reservation (unless forced), or if too much was

@@ -38,7 +38,8 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   EACH_ROW(r, &s->settings, ROW_RULE) {
     const bool inside = slice_begins(row_prefix(r), prefix);
     if (rc == DW_OK && (inside || r == outer)) rc = encode_within(r, prefix, &out->rules);
-    if (rc == DW_OK && inside && r->rule.kind == MERGE_HOME && r->holder) rc = merge_row_encode(r, &out->progress);
+    if (rc == DW_OK && inside && r->rule.kind == MERGE_HOME && r->holder && !home_withholds_move(s, r))
+      rc = merge_row_encode(r, &out->progress);
   }
   static const uint8_t sent[] = {ROW_SEEN, ROW_FORGOTTEN, ROW_INCARNATION, ROW_RECEIVED};
   for (size_t i = 0; i < sizeof sent; i++) {

@@ -151,6 +151,8 @@ static struct merge_update adapt_update(const struct merge *m, const struct merg
   const struct merge_entry *winner = merge_winner(&m->record, &rule);
   if (u.kind == MERGE_MARK_EXPIRED && winner && (winner->type || winner->moves)) u.kind = MERGE_DELETE;
   u.moves = home_moves(m, k, rule);
+  /* A former home's write would replace its own version together with the new TTL. */
+  if (u.kind == MERGE_SET_DEADLINE && winner && !winner->type && winner->moves < u.moves) u.kind = MERGE_PUT;
   return u;
 }
 

@@ -93,12 +93,13 @@ static int check_collection_start(struct local *l, const struct merge_key *k) {
   return rc == DW_WRONG_TYPE ? DW_OK : rc;
 }
 
-/* The key may still hold an expired collection. A change that replaces the key would do so with any clock. */
+/* The key may still hold an expired collection. Even a change that replaces the key may have read it, as SUNIONSTORE
+ * does. */
 static int begin_collection(struct local *l, const struct merge_key *k, const struct change *c) {
   int rc = local_load(l, k);
   const bool had_ttl = has_ttl(&l->m->record);
   const bool has_expired = had_ttl && deadline_passed(l->m->record.deadline_ms, write_view_now_ms(l->view));
-  if (rc == DW_OK && has_expired && !c->replaces) rc = check_collection_start(l, k);
+  if (rc == DW_OK && has_expired) rc = check_collection_start(l, k);
   if (rc == DW_OK && has_expired) rc = local_delete_elements(l, k, true);
   /* Another cluster may still have a TTL that this one has dropped. */
   const bool may_have_had_ttl = !l->m->stored.len && l->m->state.dropped_time && merge_may_extend(l->m, k->key);
@@ -108,8 +109,19 @@ static int begin_collection(struct local *l, const struct merge_key *k, const st
                                              .deadline_ms = c->head.deadline_ms});
 }
 
+/* Only the records of the elements show whether another cluster has written a collection without a TTL. */
+static int check_first_deadline(struct local *l, const struct merge_key *k, uint64_t deadline_ms) {
+  struct merge_key element = {k->database, k->key, .has_field = true};
+  int rc = list_fields(l, k, UINT64_MAX);
+  for (struct slice rest = buf_slice(&l->m->fields); rc == DW_OK && take_bytes(&rest, &element.field);)
+    if ((rc = local_load(l, &element)) == DW_OK) rc = ttl_check_change(l->m, l->view, k->key, deadline_ms);
+  return rc ? rc : local_load(l, k);
+}
+
 static int change_deadline(struct local *l, const struct merge_key *k, uint64_t deadline_ms) {
   int rc = local_load(l, k);
+  if (rc == DW_OK && !has_ttl(&l->m->record) && ttl_has_passed_elsewhere(l->m, l->view, deadline_ms))
+    rc = check_first_deadline(l, k, deadline_ms);
   if (rc == DW_OK) rc = ttl_check_change(l->m, l->view, k->key, deadline_ms);
   return rc ? rc
             : local_update_loaded(l, k, &(struct merge_update){.kind = MERGE_SET_DEADLINE, .deadline_ms = deadline_ms});

@@ -68,9 +68,11 @@ static int check_waiting(struct write_view *v, const void *key, size_t klen) {
 /* The commit of a prepared transaction was promised, so it is not refused. */
 static int check_may_write(struct local *l, struct slice key) {
   const struct merge_state *s = &l->m->state;
-  const int rc = check_home(s, key);
-  if (rc || !recovery_is_unfinished(s) || merge_rule_of(s, key).kind != MERGE_HOME) return rc;
-  return write_view_locking(l->view)->releases ? DW_OK : recovery_check(l->m, key, "write as a home");
+  int rc = check_home(s, key);
+  if (rc || !(recovery_is_unfinished(s) || s->has_new_home)) return rc;
+  if (merge_rule_of(s, key).kind != MERGE_HOME || write_view_locking(l->view)->releases) return DW_OK;
+  rc = recovery_check(l->m, key, "write as a home");
+  return rc ? rc : home_await_others(l->m, l->view, key);
 }
 
 /* A TTL would count from the time of the backup, so the other clusters would delete the key early. */
@@ -182,7 +184,8 @@ static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete
   if (!merge_is_linked(s, key)) return DW_OK;
   if (reason == DELETE_EVICTED) return dw_fail(DW_CONFLICT, "a key that was chosen for eviction is now linked");
   int rc = reason == DELETE_EXPIRED ? check_home(s, key) : check_may_write(l, key);
-  if (rc) return reason == DELETE_EXPIRED ? DW_OK : rc; /* the home's own delete will arrive */
+  if (rc) return reason == DELETE_EXPIRED ? DW_OK : rc;                    /* the home's own delete will arrive */
+  if (reason == DELETE_EXPIRED && home_find_awaited(s, key)) return DW_OK; /* the old home may have extended the TTL */
   if (merge_rule_type(merge_rule_of(s, key))) return local_delete_elements(l, &k, reason == DELETE_EXPIRED);
   if ((rc = local_load(l, &k)) || !l->m->stored.len) return rc; /* no other cluster knows the key */
   const struct merge_update u = {.kind = reason == DELETE_EXPIRED ? MERGE_MARK_EXPIRED : MERGE_DELETE};
@@ -245,7 +248,7 @@ static int apply_change(struct local *l, const struct wal_commit *commit, const 
   if (merge_rule_of(s, c->key).kind != MERGE_HOME) return local_change_elements(l, &k, c);
   const size_t head = value_head_bytes(write_view_tag(l->view), c->op.val, c->op.vlen);
   if ((rc = local_load(l, &k))) return rc;
-  if (!c->replaces && !c->metadata.previous_count && (rc = check_value_start(l, &k, merge_rule_of(s, c->key))))
+  if ((c->replaces || !c->metadata.previous_count) && (rc = check_value_start(l, &k, merge_rule_of(s, c->key))))
     return rc;
   rc = merge_home_update(l->m, l->view, l->out, &k, &c->head, (struct slice){c->op.val + head, c->op.vlen - head});
   return rc ? rc : local_check_size(l->m->record_bytes);
@@ -306,7 +309,7 @@ static bool owns_op(const struct wal_op *op) {
 
 static int waited_in_vain(void) {
   return dw_fail(DW_TIMEOUT, "nothing was written: this or an earlier write of this client waits for `bounded` stock "
-                             "from another cluster; try again");
+                             "from another cluster, or for a new home to be confirmed; try again");
 }
 
 const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY,

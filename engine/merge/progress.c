@@ -219,6 +219,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   if (rc == DW_OK) rc = recovery_notice_progress(m, &rows, sender, &changed);
   merge_rows_free(&rows);
   if (changed) merge_remove_forgotten(&m->state, &changed);
+  if (rc == DW_OK) home_end_waits(m, v, &changed);
   if (changed || moved) m->trigger->loaded = false;
   if (rc == DW_OK && moved) rc = merge_save_settings(m, v, out);
   return rc || !changed ? rc : merge_save_progress(m, out);

@@ -132,21 +132,16 @@ static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, str
     return dw_fail(DW_NOT_FOUND, "the prefix \"%s\" has no merge rule of its own", merge_printable(prefix).text);
   int rc = merge_check_since_scan(m, v, change);
   if (rc == DW_OK) rc = check_reservations(m, v, prefix, merge_outer_rule(&m->state, prefix));
+  if (rc == DW_OK) rc = home_change_rule(m, v, out, change, merge_outer_rule(&m->state, prefix));
   if (rc || change->flags & DW_MERGE_DRY_RUN) return rc;
   *old = rows->at[--rows->count];
   return merge_save_settings(m, v, out);
 }
 
-/* If a failover lost the move, the old and the new home would both take writes. */
-static int move_home(struct merge *m, struct write_view *v, const struct merge_row *old, struct merge_row *row,
-                     unsigned flags) {
+static int move_home(struct merge *m, const struct merge_row *old, struct merge_row *row, unsigned flags) {
   if (!merge_rows_match(&m->state.settings, ROW_LINKED, row_prefix(row))) return DW_OK;
   row->holder = old->holder + 1;
-  if (flags & DW_MERGE_FORCE) return DW_OK;
-  if (old->rule.cluster == m->state.cluster) {
-    const int rc = recovery_check(m, row_prefix(row), "move a home without force");
-    return rc ? rc : write_view_require_failover_safety(v);
-  }
+  if (flags & DW_MERGE_FORCE || old->rule.cluster == m->state.cluster) return DW_OK;
   return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
                  old->name);
 }
@@ -182,15 +177,18 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
   if (old && old->prefix_n != row.prefix_n) old = NULL;
   if (removes(change->rule)) return remove_rule(m, v, out, change, old);
-  if (old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster) return DW_OK;
+  const bool ends_wait = change->flags & DW_MERGE_FORCE && old && home_withholds_move(&m->state, old);
+  if (old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster && !ends_wait) return DW_OK;
   EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
   if (!old && rules >= DW_MAX_MERGE_RULES)
     return dw_fail(DW_INVALID, "a cluster can have at most %u merge rules", DW_MAX_MERGE_RULES);
-  rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME ? move_home(m, v, old, &row, change->flags)
+  rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME ? move_home(m, old, &row, change->flags)
                                                                           : merge_check_since_scan(m, v, change);
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_home_is_known(&m->state, &row);
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_reservations(m, v, row_prefix(&row), row.rule);
   if (rc == DW_OK && row.rule.kind == MERGE_ZSET) rc = allow_zset(m, v, out, change);
+  if (rc == DW_OK) rc = home_change_rule(m, v, out, change, row.rule);
+  if (change->flags & DW_MERGE_FORCE) home_outrank_others(&m->state, &row);
   row.number = old ? old->number + 1 : 1;
   return rc || change->flags & DW_MERGE_DRY_RUN ? rc : replace_row(m, v, out, old, &row);
 }

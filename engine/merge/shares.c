@@ -155,7 +155,6 @@ int shares_work(struct merge *m, struct write_view *v, dw_batch *out, const stru
                 struct stock_task task) {
   struct sellers all;
   if (task.needed) return request(m, v, out, task.needed);
-  if (task.since_ns) write_trigger_wake(v);
   if (!shares_should_move(m, k->key, &m->record, &m->joined) || recovery_waits(m, k->key)) return DW_OK;
   find_sellers(&m->state, k->key, &all);
   const bool is_keeping = keep_for_own_sale(m, &all);

@@ -152,6 +152,8 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   recovery_judge(e, s);
   const struct merge_row *dropped = merge_rows_match(&s->progress, ROW_DROPPED_TIME, (struct slice){0});
   s->dropped_time = dropped ? dropped->number : 0;
+  s->has_new_home = false;
+  EACH_ROW(r, &s->progress, ROW_NEW_HOME) s->has_new_home = true;
   merge_note_token_time(e, s->token_times.latest_ms);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;

@@ -50,6 +50,7 @@ enum merge_row_kind {
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
   ROW_UNLINKED = 'L', /* a setting: `origin` has unlinked `prefix`; `number` is 1 once it has no records (unlink.c) */
   ROW_RELINKED = 'c', /* this cluster has relinked the stock of `prefix` at the LSN `number` (recovery/) */
+  ROW_NEW_HOME = 'H', /* this cluster has made itself the home of `prefix` at the LSN `number` of `origin` (homes.c) */
   ROW_LEFT = 'g',     /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
@@ -166,7 +167,8 @@ struct merge_state {
   struct token_times token_times;
   bool first_bytes[256]; /* those with which a linked key can begin */
   bool any_linked;
-  bool pulls; /* it has a link */
+  bool pulls;        /* it has a link */
+  bool has_new_home; /* the progress has a ROW_NEW_HOME */
   struct merge_recovery recovery;
 };
 /* Reads the state through the keyspace. */
@@ -428,6 +430,22 @@ bool merge_has_ever_left(const struct merge_rows *progress, uint64_t cluster, st
 bool merge_has_left(const struct merge_rows *progress, uint64_t cluster, struct slice prefix);
 int merge_learn_left(struct merge_state *, const struct merge_row *, bool *changed);
 
+/* ---- homes.c --------------------------------------------------------------------------------------- */
+
+/* Call it just before the prefix gets the rule `after`, also if that is an outer prefix's rule. */
+int home_change_rule(struct merge *, struct write_view *, dw_batch *out, const struct merge_rule_change *,
+                     struct merge_rule after);
+/* Returns a cluster that must confirm a new rule before this one acts as the key's home, or 0. */
+uint64_t home_find_awaited(const struct merge_state *, struct slice key);
+/* Returns true if a move of this ROW_RULE must not be sent yet, because some of its keys wait for such a cluster. */
+bool home_withholds_move(const struct merge_state *, const struct merge_row *);
+/* For a forced rule. If it names this cluster as the home, its writes will win over those of all earlier homes. */
+void home_outrank_others(const struct merge_state *, struct merge_row *);
+/* For a write to a key whose home is this cluster. Makes it wait for such a cluster, and then returns DW_CONFLICT. */
+int home_await_others(struct merge *, struct write_view *, struct slice key);
+/* Call it after merging another cluster's progress. It sets *changed if the caller must save its own. */
+void home_end_waits(struct merge *, struct write_view *, bool *changed);
+
 /* ---- rule_check.c ---------------------------------------------------------------------------------- */
 
 /* Continues merge_scan_for_rule in a decide function. */
@@ -474,6 +492,8 @@ int merge_conflict_totals(const struct keyspace *, struct conflict_totals *);
 /* Call it before a local write starts an expired counter or collection again. Returns DW_CONFLICT if that would delete
  * it in a cluster with a slower clock. */
 int ttl_check_new_start(struct merge *, struct write_view *, struct slice key, uint64_t deadline_ms);
+/* Returns true if a linked cluster's clock is far ahead, and has reached the time. It needs no loaded key. */
+bool ttl_has_passed_elsewhere(struct merge *, struct write_view *, uint64_t deadline_ms);
 /* Call it before a local write changes only the TTL. Returns DW_CONFLICT if the key would then end at once in a cluster
  * with a faster clock. */
 int ttl_check_change(struct merge *, struct write_view *, struct slice key, uint64_t deadline_ms);

@@ -196,6 +196,7 @@ static int take_conflict(struct merge *m) {
 static int handle_item(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key,
                        struct stock_task task) {
   struct merge_key k;
+  if (task.since_ns) write_trigger_wake(v); /* a write that waits must notice when its time is up */
   if (!merge_key_parse(record_key, &k) || k.has_field || !merge_is_linked(&m->state, k.key)) return DW_OK;
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
   int rc = merge_key_load(m, v, &k);

@@ -29,10 +29,15 @@ int ttl_check_past_deadline(struct write_view *v, const void *key, size_t klen, 
   return refuse((struct slice){key, klen}, "would expire at once", now_ms - slowest_ms, "behind");
 }
 
+bool ttl_has_passed_elsewhere(struct merge *m, struct write_view *v, uint64_t deadline_ms) {
+  const uint64_t fastest_ms = merge_fastest_ms(m->engine);
+  return fastest_ms != UINT64_MAX && fastest_ms > write_view_now_ms(v) + MERGE_EARLY_EXPIRY_MS &&
+         deadline_passed(deadline_ms, fastest_ms);
+}
+
 int ttl_check_change(struct merge *m, struct write_view *v, struct slice key, uint64_t deadline_ms) {
   const uint64_t now_ms = write_view_now_ms(v), fastest_ms = merge_fastest_ms(m->engine);
-  if (fastest_ms == UINT64_MAX || fastest_ms <= now_ms + MERGE_EARLY_EXPIRY_MS || write_view_locking(v)->releases)
-    return DW_OK;
+  if (!ttl_has_passed_elsewhere(m, v, deadline_ms) || write_view_locking(v)->releases) return DW_OK;
   const struct merge_rule rule = merge_rule_of(&m->state, key);
   if (!merge_ttl_ends_early(&m->record, &rule, deadline_ms, m->state.cluster, fastest_ms)) return DW_OK;
   return refuse(key, "would get its TTL", fastest_ms - now_ms, "ahead");

@@ -60,6 +60,9 @@ bool merge_ttl_ends_early(const struct merge_record *r, const struct merge_rule 
   const struct merge_entry *version = merge_winner(r, rule);
   if (!deadline_ms || deadline_ms > fastest_ms || end_ms <= fastest_ms) return false;
   if (end_ms != UINT64_MAX) return has_write(r, cluster, false);
+  for (uint32_t i = 0; i < r->sums_n; i++)
+    if (r->sums[i].origin.cluster != cluster && r->sums[i].account == MERGE_ACCOUNT_COUNTER && sum_counts(&r->sums[i]))
+      return true;
   return merge_entry_has_value(version) && version->origin.cluster != cluster;
 }
 

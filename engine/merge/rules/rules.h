@@ -99,8 +99,8 @@ void merge_cancel_all(struct merge_record *);
 bool merge_expires_early(const struct merge_record *, uint64_t deadline_ms, uint64_t cluster, uint64_t slowest_ms);
 bool merge_expiry_is_early(const struct merge_record *, uint64_t expired_time, uint64_t cluster, uint64_t now_ms);
 /* Returns true if a TTL change in this cluster would end, on the fastest clock, a key that another cluster has written
- * and that has not ended there. A counter or collection without a TTL is exempt, because it may be about to get its
- * first one. */
+ * and that has not ended there. Without a TTL, only the writes that the record shows count, because this cluster may
+ * have just created the key again. */
 bool merge_ttl_ends_early(const struct merge_record *, const struct merge_rule *, uint64_t deadline_ms,
                           uint64_t cluster, uint64_t fastest_ms);
 /* Returns true if a longer TTL from another cluster would undo an expiry in the record. */

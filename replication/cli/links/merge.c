@@ -142,7 +142,7 @@ cli_table cli_merge = {
    "Sets the rule for the linked keys that begin with PREFIX. RULE is lww, prefer:CLUSTER, home:CLUSTER, counter, set, "
    "hash, zset, bounded or script:CLUSTER. Set the same rules in all clusters. To move a home, set the new rule only in the "
    "current home." TO_PRIMARY,
-   FLAGS(SWITCH("--force", flag.force, "move a home whose cluster is lost, or name a home that is not linked yet. "
+   FLAGS(SWITCH("--force", flag.force, "move a home whose cluster is lost, start a new home without waiting for the others, or name a home that is not linked yet. "
                 "Writes that only the old home has may then conflict"),
          REPEATED("--also", "NODE[=DIR]", flag.also, flag.also_count, "set the rule in this cluster too, if all accept "
                   "it. DIR has its login: the files user and password, and those of --tls-dir. Can be repeated"),

@@ -168,6 +168,17 @@ def after_a_forced_move_a_refund_of_the_old_home_undoes_no_payment(a, b):
     assert sorted(conflict["value"] for conflict in conflicts(a)) == ["500", "old"]
 
 
+def after_a_forced_move_the_new_home_keeps_the_lease_that_it_has_renewed(a, b):
+    link(a, b)
+    a.pipeline("SET own:taken asha EX 600", "SET own:freed asha EX 600")
+    with apart(a, b):
+        dabbawal("merge", "set", b.resp, "own", "home:n2", "--force")
+        assert b.pipeline("EXPIRE own:taken 9000", "EXPIRE own:freed 9000") == [1, 1]
+        a.pipeline("SET own:taken ravi", "DEL own:freed")
+    await_replies((a, b), ["MGET own:taken own:freed"], [["asha", "asha"]])
+    assert a.call("TTL", "own:taken") > 600 and [conflict["value"] for conflict in conflicts(a)] == ["ravi"]
+
+
 def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):
     def write(node):
         node.pipeline(("DW.ONCE", node.call("DW.TOKEN"), "INCR", "count"), "RPUSH own:jobs job", "HINCRBY cart tea 5", "ZINCRBY board 5 asha")
@@ -183,5 +194,5 @@ def a_replay_does_not_repeat_what_a_link_has_brought_back(a, b, successor):
 
 play(an_increment_adds_to_a_value_that_is_older_than_the_link,
      a_replay_does_not_repeat_what_a_link_has_brought_back, increments_of_fields_and_scores_add_up, all_clusters_round_a_score_alike, a_home_holds_every_type, large_collections_are_copied_in_parts,
-     after_a_forced_move_a_refund_of_the_old_home_undoes_no_payment,
+     after_a_forced_move_a_refund_of_the_old_home_undoes_no_payment, after_a_forced_move_the_new_home_keeps_the_lease_that_it_has_renewed,
      after_a_forced_move_the_whole_collection_of_the_new_home_wins, only_the_home_lets_a_write_wait_for_a_key)

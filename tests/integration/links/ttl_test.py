@@ -195,13 +195,15 @@ def a_fast_clock_deletes_no_key_whose_time_has_not_come(a, b):
     link(a, b)
     fill_with_ttl(b, 1800)
     b.pipeline("SET session 1", "SET over 1", "SET ended 1", "SET lock 1 EX 1800", "SET replaced 1 EX 1800", "HSET cart:kept tea 1")
+    a.pipeline("ZADD board:new 1 new", "SADD own:new new", "SADD own:set old", "EXPIRE own:set 1800")
     exchange(a, b)
     restart_with_clock(a, "+1h")
     exchange(a, b)
     soon, dump = int(time.time()) + 1200, a.redis.dump("cart:kept")
     for command in (("EXPIREAT", "session", soon), ("SET", "session", 2, "EXAT", soon), ("GETEX", "session", "EXAT", soon),
                     ("EXPIREAT", "cart:kept", soon), ("RESTORE", "cart:kept", soon * 1000, dump, "REPLACE", "ABSTTL"),
-                    ("SET", "count", 0, "NX", "EX", 600), ("SET", "lock", 2, "NX"), ("APPEND", "lock", 2)):
+                    ("SET", "count", 0, "NX", "EX", 600), ("SET", "lock", 2, "NX"), ("APPEND", "lock", 2),
+                    ("ZUNIONSTORE", "board", 2, "board", "board:new"), ("SUNIONSTORE", "own:set", "own:set", "own:new")):
         says(a.ask(*command), "seconds behind")
     assert a.pipeline("EXPIRE over -1", ("EXPIREAT", "ended", int(time.time())), "SET replaced 2") == [1, 1, "OK"]
     exchange(a, b)
@@ -212,17 +214,20 @@ def a_slow_clock_cannot_end_the_keys_of_others(a, b):
     a.env = faked_clock(FAKETIME="-1h")
     link(a, b)
     fill_with_ttl(b, 1800)
-    b.pipeline("SET session 1 EX 1800", "SET plain 1", "INCR count:new")
+    b.pipeline("SET session 1 EX 1800", "SET plain 1", "INCR count:plain", "HSET cart:plain tea 1", ("SADD", "tags", *range(3000)))
+    a.call("HSET", "cart:plain", "milk", 1)
     exchange(a, b)
-    for key in ("session", "plain", "cart", "board", "count"):
+    keys = "session", "plain", "cart", "board", "count", "count:plain", "cart:plain", "tags"
+    for key in keys:
         says(a.ask("EXPIRE", key, 600), "seconds ahead")
-    assert a.pipeline("EXPIRE session 7200", "SET mine 1", "EXPIRE mine 600", "EXPIRE count:new 600") == [1, "OK", 1, 1]
+    a.pipeline("SET mine 1", "INCR count:mine", "HINCRBY cart:mine tea 1")
+    assert a.pipeline("EXPIRE session 7200", "EXPIRE mine 600", "EXPIRE count:mine 600", "EXPIRE cart:mine 600") == [1] * 4
     exchange(a, b)
-    assert b.call("EXISTS", "session", "plain", "cart", "board", "count") == 5
+    assert b.call("EXISTS", *keys) == len(keys)
 
 
 def a_delete_reaches_a_key_that_only_a_fast_clock_hides(a, b):
-    keys = "session", "token", "cart", "board", "count"
+    keys = "session", "cart", "board", "count"
     link(a, b)
     fill_with_ttl(b, 1800)
     b.pipeline("SET session 1 EX 1800", "SET token 1 EX 1800", ("SADD", "tags", *range(3000)), "EXPIRE tags 1800")
@@ -232,6 +237,7 @@ def a_delete_reaches_a_key_that_only_a_fast_clock_hides(a, b):
     assert a.pipeline("GETDEL token", ("DEL", *keys), "DEL tags") == [None, 0, 0]  # the last one needs a worker
     exchange(a, b)
     assert b.call("EXISTS", *keys, "tags") == 0
+    assert b.call("GETDEL", "token") == "1"  # no client has received it before
 
 
 def a_logout_after_the_expiry_wins_over_a_touch(a, b):

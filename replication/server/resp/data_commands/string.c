@@ -68,7 +68,7 @@ static int getdel(struct key_command *e, const struct cmd *cmd) {
   int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   const bool found = rc == DW_OK;
   rc = key_reply_value(e, rc, old, old_n);
-  return rc ? rc : (found ? key_delete : key_delete_missing)(e, cmd->argv[1], cmd->argl[1]);
+  return rc || !found ? rc : key_delete(e, cmd->argv[1], cmd->argl[1]);
 }
 
 /* ---- MSET ------------------------------------------------------------------------------------------ */

@@ -1,0 +1,159 @@
+"""Tests that no change of the rules gives a key two homes.   usage: homes_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan coverage
+
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
+from linked import apart, await_replies, await_stop, exchange, link, link_both_ways
+from markers import deliver
+from nodes import dabbawal
+from processes import await_
+from scenes import play, says
+
+
+def set_rule(node, *words):
+    dabbawal("merge", "set", node.resp, *words)
+
+
+def assert_waits(node, key, awaited):
+    """The write waits for half of its timeout."""
+    node.call("CONFIG", "SET", "ack-timeout", 1000)
+    reply = await_("an answer in time", lambda: (text := str(node.ask("DECRBY", key, 100))) and "TIMEOUT" not in text and text)
+    says(reply, "CONFLICT", f"once the cluster {awaited.name} has confirmed")
+    node.call("CONFIG", "SET", "ack-timeout", 60_000)
+
+
+def pay_when_ready(node, key):
+    return await_("the new home", lambda: isinstance(reply := node.ask("DECRBY", key, 100), int) and [reply])[0]
+
+
+def a_longer_prefix_gets_its_home_after_the_payments_of_the_old_one(a, b):
+    link(a, b)
+    a.pipeline("SET own:tenant 500", "SET own:other 500")
+    exchange(a, b)
+    b.call("DW.LINK", "PAUSE", a.name)
+    a.call("DECRBY", "own:tenant", 100)
+    set_rule(a, "own:tenant", "home:n2", "--also", b.resp)
+    assert_waits(b.kill().start(), "own:tenant", a)
+    says(a.ask("DECRBY", "own:tenant", 100), "NOTHOME")
+    assert a.call("DECRBY", "own:other", 100) == 400
+    b.call("DW.LINK", "RESUME", a.name)
+    assert pay_when_ready(b, "own:tenant") == 300
+
+    a.call("DW.LINK", "PAUSE", b.name)
+    b.call("DECRBY", "own:tenant", 100)
+    for node in a, b:
+        dabbawal("merge", "remove", node.resp, "own:tenant")
+    assert_waits(a, "own:tenant", b)
+    assert a.call("DECRBY", "own:other", 100) == 300
+    a.call("DW.LINK", "RESUME", b.name)
+    assert pay_when_ready(a, "own:tenant") == 100
+
+
+def a_cluster_cannot_take_a_part_of_a_home_on_its_own(a, b):
+    link(a, b)
+    a.call("SET", "own:tenant", 500)
+    exchange(a, b)
+    set_rule(b, "own:t", "home:n2")
+    await_stop(b, a.name, "differ")
+    set_rule(b, "own:tenant", "home:n2")
+    assert_waits(b, "own:tenant", a)
+    assert a.call("DECRBY", "own:tenant", 100) == 400
+
+
+def two_clusters_that_claim_a_prefix_both_wait(a, b):
+    link(a, b)
+    a.call("SET", "balance", 500)
+    exchange(a, b)
+    a.call("DW.LINK", "PAUSE", b.name)
+    for node in a, b:
+        set_rule(node, "balance", f"home:{node.name}")
+    a.call("DW.LINK", "RESUME", b.name)
+    assert_waits(a, "balance", b)
+    assert_waits(b, "balance", a)
+    set_rule(a, "balance", "home:n1", "--also", b.resp)
+    assert pay_when_ready(a, "balance") == 400
+    await_replies((a, b), ["GET balance"], ["400"])
+
+
+def a_new_home_cannot_pass_on_what_it_still_waits_for(a, b, c):
+    link(b, a, c)
+    link_both_ways(a, c)
+    a.call("SET", "own:tenant", 500)
+    exchange(a, b)
+    deliver(a, c)
+    for node in b, c:
+        node.call("DW.LINK", "PAUSE", a.name)
+    a.call("DECRBY", "own:tenant", 100)
+    set_rule(a, "own:tenant", "home:n2", "--also", b.resp, "--also", c.resp)
+    set_rule(b, "own:tenant", "home:n3")
+    exchange(b, c)
+    says(c.ask("DECRBY", "own:tenant", 100), "NOTHOME")
+    b.call("DW.LINK", "RESUME", a.name)
+    assert pay_when_ready(c, "own:tenant") == 300
+
+
+def an_outer_prefix_is_not_passed_on_while_a_part_of_it_waits(a, b, c):
+    link(a, b, c, rules={"own": "home:n1", "own:tenant": "home:n2"})
+    b.call("SET", "own:tenant", 500)
+    exchange(b, a)
+    a.call("DW.LINK", "PAUSE", b.name)
+    b.call("DECRBY", "own:tenant", 100)
+    for node in a, b, c:
+        dabbawal("merge", "remove", node.resp, "own:tenant")
+    set_rule(a, "own", "home:n3")
+    exchange(a, c)
+    says(c.ask("DECRBY", "own:tenant", 100), "NOTHOME")
+    a.call("DW.LINK", "RESUME", b.name)
+    assert pay_when_ready(c, "own:tenant") == 300
+
+
+@clock.controlled()
+def a_home_that_waits_does_not_expire_what_the_old_one_has_renewed(a, b):
+    link(a, b)
+    a.pipeline("RPUSH own:tenant:jobs first", "EXPIRE own:tenant:jobs 600")
+    exchange(a, b)
+    set_rule(b, "own:tenant", "home:n2")
+    await_stop(b, a.name, "differ")
+    a.pipeline("PERSIST own:tenant:jobs", "RPUSH own:tenant:jobs second")
+    clock.advance(700)
+    await_("the sweep", lambda: b.redis.info("stats")["expired_keys"])
+    set_rule(a, "own:tenant", "home:n2")
+    await_("the new home", lambda: isinstance(b.ask("INCR", "own:tenant:ready"), int))
+    exchange(a, b)
+    await_replies((a, b), ["LRANGE own:tenant:jobs 0 -1"], [["first", "second"]])
+
+
+def a_part_that_is_taken_by_force_wins_and_other_parts_go_on_waiting(a, b):
+    link(a, b)
+    a.pipeline("SET own:tenant 500", "SET own:tenant:vip 500")
+    with apart(a, b):
+        for prefix in "own:tenant:vip", "own:tenant":
+            set_rule(b, prefix, "home:n2")
+        set_rule(b, "own:tenant", "home:n2", "--force")
+        assert b.call("DECRBY", "own:tenant", 100) == 400
+        assert_waits(b, "own:tenant:vip", a)
+        a.call("INCRBY", "own:tenant", 7)
+        set_rule(a, "own:tenant", "home:n2")
+    await_replies((a, b), ["GET own:tenant"], ["400"])
+
+
+def a_write_waits_for_the_confirmation_and_force_ends_the_wait(a, b):
+    link(a, b)
+    exchange(a, b)
+    a.call("CONFIG", "SET", "ack-timeout", 60_000)
+    set_rule(a, "next:", "home:n1", "--also", b.resp)
+    assert a.call("INCR", "next:order") == 1
+    b.kill()
+    set_rule(a, "balance", "home:n1")
+    assert_waits(a, "balance", b)
+    assert a.call("INCR", "next:order") == 2
+    set_rule(a, "balance", "home:n1", "--force")
+    assert a.call("DECRBY", "balance", 100) == -100
+
+
+play(a_longer_prefix_gets_its_home_after_the_payments_of_the_old_one, a_cluster_cannot_take_a_part_of_a_home_on_its_own,
+     two_clusters_that_claim_a_prefix_both_wait, a_new_home_cannot_pass_on_what_it_still_waits_for,
+     an_outer_prefix_is_not_passed_on_while_a_part_of_it_waits, a_home_that_waits_does_not_expire_what_the_old_one_has_renewed,
+     a_part_that_is_taken_by_force_wins_and_other_parts_go_on_waiting, a_write_waits_for_the_confirmation_and_force_ends_the_wait)
