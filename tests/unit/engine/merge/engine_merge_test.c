@@ -1272,6 +1272,25 @@ static bool is_retired_in_a(uint64_t origin_id) {
   return is_retired;
 }
 
+static bool a_knows_that_b_pulls(void) {
+  struct merge_state s = {0};
+  OK(merge_state_read_applied(engines[A], &s));
+  const bool knows = merge_has_pulled(&s, merge_cluster_id(TEXT(names[B])), (struct slice){(const uint8_t *)"x1", 2});
+  merge_state_free(&s);
+  return knows;
+}
+
+/* Otherwise two clusters would each take the other for a one-way source, and leave an expiry to it. */
+START_TEST(a_cluster_knows_its_pullers_after_its_last_origin_has_retired) {
+  OK(set(A, "x1", "v"));
+  const uint64_t origin_id = merge_origin_of(engines[A], 0, 0).id;
+  restart(A);
+  AWAIT("the origin to retire", (exchange(), records(A, NULL), is_retired_in_a(origin_id)));
+  exchange();
+  ck_assert(a_knows_that_b_pulls());
+}
+END_TEST
+
 START_TEST(a_copy_refunds_nothing_if_a_snapshot_may_hide_a_confirmation) {
   dw_token id;
   size_t marked;
@@ -1600,6 +1619,7 @@ int main(void) {
   tcase_add_test(t, a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away);
   tcase_add_loop_test(t, a_persist_that_arrives_after_the_records_are_dropped_is_logged, 0, 2);
   tcase_add_test(t, a_snapshot_skips_the_folded_sums_of_retired_origins);
+  tcase_add_test(t, a_cluster_knows_its_pullers_after_its_last_origin_has_retired);
   tcase_add_test(t, a_copy_refunds_nothing_if_a_snapshot_may_hide_a_confirmation);
   tcase_add_test(t, a_snapshot_skips_an_expiry_whose_record_was_dropped);
   tcase_add_test(t, a_collection_keeps_its_ttl_everywhere_if_a_shorter_one_was_dropped_unseen);
