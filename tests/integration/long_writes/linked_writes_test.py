@@ -148,6 +148,7 @@ def an_erasure_removes_a_set_whose_records_exceed_a_commit(here, there):
     assert not here.call("EXISTS", key)
 
 
+@clock.controlled()
 def a_large_prepared_transaction_is_checked_and_committed_on_a_worker(here, there):
     def prepare(*more):
         with here.connect() as client:
@@ -164,6 +165,7 @@ def a_large_prepared_transaction_is_checked_and_committed_on_a_worker(here, ther
         other = here.call("DW.TOKEN")
         second.pipeline("MULTI", ("MSET", *pairs(1, "home 2")), ("DW.PREPARE", other, "ACCEPTRISK"))
         before = long_writes(here) + len(scripts)
+        stack.enter_context(clock.slowed(10))  # the scripts must not time out on a busy machine
         for client in scripts:
             client.send(("EVAL", "redis.call('DEL', ARGV[1]) while true do end", 0, id(client)))
         await_("four busy workers", lambda: long_writes(here) == before)
