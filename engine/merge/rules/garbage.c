@@ -108,6 +108,8 @@ static int fold_counter(struct merge_record *r, const struct merge_rule *rule, c
 bool merge_may_fold(const struct merge_record *r, const struct merge_rule *rule) {
   struct merge_visible v;
   merge_visible(r, rule, &v);
+  const int64_t base = rule->kind == MERGE_HASH ? merge_base(merge_winner(r, rule)) : 0;
+  if (base > INT64_MAX / 2 || base < INT64_MIN / 2) return false; /* a part of the sums could overflow */
   if (rule->kind == MERGE_HASH || rule->kind == MERGE_ZSET) return v.exists && !v.source;
   return (rule->kind == MERGE_COUNTER || rule->kind == MERGE_BOUNDED) && v.exists && !v.deadline_ms &&
          !(r->extended && r->deadline_ms);

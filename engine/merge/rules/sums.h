@@ -51,6 +51,8 @@ size_t amount_format(const struct merge_rule *, uint64_t amount, char text[MERGE
 /* Returns a fold that has lost to versions which had seen none of its steps, or NULL. Those steps still count. */
 const struct merge_entry *merge_kept_fold(const struct merge_record *);
 bool merge_has_steps(const struct merge_record *); /* that are not cancelled */
+/* Returns true if a hash field shows its HSET without the concurrent steps: it is text, or the sum would overflow. */
+bool merge_field_ignores_steps(const struct merge_record *, const struct merge_rule *);
 /* Returns the counter's value or the whole stock, whether or not it has expired. */
 int64_t merge_number(const struct merge_record *, const struct merge_rule *);
 

@@ -238,11 +238,19 @@ static int reach_score(struct merge_record *r, const struct merge_rule *rule, co
   return overwrite(r, rule, w, &(struct merge_update){.kind = MERGE_PUT, .value = u->value, .vlen = u->vlen});
 }
 
+/* These steps are in the conflict log, and the client has added to a value without them. */
+static void cancel_ignored_steps(struct merge_record *r) {
+  const struct merge_entry *fold = merge_kept_fold(r);
+  if (fold) merge_entry_drop_version(&r->entries[fold - r->entries]);
+  cancel_sums(r);
+}
+
 static int add_extended(struct merge_record *r, const struct merge_rule *rule, const struct merge_writer *w,
                         const struct merge_update *u) {
   struct merge_visible v;
   merge_visible(r, rule, &v);
   const bool is_new = !v.exists || deadline_passed(v.deadline_ms, w->now_ms);
+  if (merge_field_ignores_steps(r, rule)) cancel_ignored_steps(r);
   int rc = rule->kind == MERGE_ZSET ? DW_OK : check_range(is_new ? 0 : merge_number(r, rule), u->delta);
   if (rc) return rc;
   if (is_new && v.exists) mark_expired(r, 1);

@@ -71,10 +71,22 @@ bool merge_has_steps(const struct merge_record *r) {
   return merge_kept_fold(r) != NULL;
 }
 
-/* Such a field hides concurrent increments. */
-static bool is_text_field(const struct merge_rule *rule, const struct merge_entry *winner) {
-  return rule->kind == MERGE_HASH && merge_entry_has_value(winner) &&
-         !(winner->vlen && counter_parse((const char *)winner->value, winner->vlen, &(int64_t){0}));
+/* The terms may leave the range and return to it, so this counts how often their sum wraps in each direction. */
+static bool overflows(const struct merge_record *r, int64_t number) {
+  const struct merge_entry *fold = merge_kept_fold(r);
+  int wraps = 0;
+  for (uint32_t i = 0; i <= r->sums_n; i++) {
+    const int64_t amount = (int64_t)(i < r->sums_n ? sum_amount(&r->sums[i]) : fold ? fold->folded : 0);
+    if (__builtin_add_overflow(number, amount, &number)) wraps += amount < 0 ? -1 : 1;
+  }
+  return wraps != 0;
+}
+
+bool merge_field_ignores_steps(const struct merge_record *r, const struct merge_rule *rule) {
+  const struct merge_entry *winner = rule->kind == MERGE_HASH ? merge_winner(r, rule) : NULL;
+  int64_t base;
+  if (!merge_entry_has_value(winner)) return false;
+  return !winner->vlen || !counter_parse((const char *)winner->value, winner->vlen, &base) || overflows(r, base);
 }
 
 static uint64_t visible_deadline(const struct merge_record *r, const struct merge_rule *rule,
@@ -91,7 +103,7 @@ void merge_visible(const struct merge_record *r, const struct merge_rule *rule, 
   const struct merge_entry *winner = merge_winner(r, rule);
   *v = (struct merge_visible){0};
   if (merge_record_has_expired(r) && !(winner && (winner->kind == MERGE_VALUE || winner->ttl_time))) return;
-  if (merge_has_steps(r) && !is_text_field(rule, winner)) {
+  if (merge_has_steps(r) && !merge_field_ignores_steps(r, rule)) {
     const int64_t number = merge_number(r, rule);
     /* DEL cannot cancel the sums of a stock, because they also say who may sell. It hides the key while it is 0. */
     if (rule->kind == MERGE_BOUNDED && number == 0 && winner && winner->kind == MERGE_TOMBSTONE) return;
@@ -146,7 +158,8 @@ bool merge_has_conflict(const struct merge_record *r, const struct merge_rule *r
 }
 
 static int64_t hidden_steps(const struct merge_record *r, const struct merge_rule *rule) {
-  return is_text_field(rule, merge_winner(r, rule)) ? merge_number(r, rule) : 0;
+  if (!merge_field_ignores_steps(r, rule)) return 0;
+  return (int64_t)((uint64_t)merge_number(r, rule) - (uint64_t)merge_base(merge_winner(r, rule)));
 }
 
 static bool has_new_version(const struct merge_record *r, const struct merge_record *known) {

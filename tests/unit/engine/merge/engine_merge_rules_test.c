@@ -439,6 +439,27 @@ START_TEST(an_extended_fold_keeps_its_steps_unless_a_write_has_seen_them) {
 }
 END_TEST
 
+START_TEST(a_field_does_not_wrap_around) {
+  const int64_t sign = _i ? -1 : 1;
+  const char *limit = _i ? "-9223372036854775807" : "9223372036854775807";
+  extended = true;
+  begin(MERGE_HASH);
+  OK(put(A, limit) | add(B, 5 * sign));
+  pull(C, A), pull(C, B);
+  ck_assert_int_eq(merge_new_lost_steps(&A->record, &B->record, &C->record, &rule), 5 * sign);
+  ALL_SHOW(limit);
+  OK(add(A, -sign) | add(C, -2 * sign));
+  ALL_SHOW(_i ? "-9223372036854775804" : "9223372036854775804");
+
+  begin(MERGE_HASH); /* only a part of the steps would overflow */
+  OK(put(C, limit) | add(A, 5 * sign) | add(B, -8 * sign));
+  exchange();
+  A->writer.origin.id++;
+  ck_assert_int_eq(fold(A), DW_NOT_FOUND);
+  ALL_SHOW(_i ? "-9223372036854775804" : "9223372036854775804");
+}
+END_TEST
+
 START_TEST(an_expired_counter_is_dropped_only_after_its_steps_are_cancelled) {
   extended = true;
   begin(MERGE_COUNTER);
@@ -668,6 +689,7 @@ int main(void) {
   tcase_add_loop_test(t, folding_keeps_records_small_and_yields_to_a_concurrent_delete, 0, 2);
   tcase_add_test(t, of_two_concurrent_folds_that_differ_the_loser_is_a_conflict);
   tcase_add_test(t, a_fold_is_a_conflict_only_for_a_write_that_lacks_its_steps);
+  tcase_add_loop_test(t, a_field_does_not_wrap_around, 0, 2);
   tcase_add_loop_test(t, an_extended_fold_keeps_its_steps_unless_a_write_has_seen_them, 0, 2);
   tcase_add_test(t, an_expired_counter_is_dropped_only_after_its_steps_are_cancelled);
   tcase_add_test(t, stock_moves_in_the_background_and_on_request);
