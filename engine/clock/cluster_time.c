@@ -54,6 +54,8 @@ void cluster_time_begin(dw_engine *e) {
   if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
     commit_clock_seen(&e->time->clock, primary_clock_latest(&e->time->primary, mono), mono);
   if (e->time->store_bound > e->time->clock.highest) commit_clock_seen(&e->time->clock, e->time->store_bound, mono);
+  e->time->before_begin = e->time->clock.highest;
+  e->time->begin_mono = mono;
   commit_clock_begin(&e->time->clock, mono, others);
   pthread_mutex_unlock(&e->time->mu);
 }
@@ -165,6 +167,13 @@ uint64_t cluster_time_estimate(dw_engine *e) {
   const uint64_t frozen = e->time->frozen;
   pthread_mutex_unlock(&e->time->mu);
   return frozen ? frozen : wall > on ? wall : on;
+}
+
+uint64_t cluster_time_skipped_ms(dw_engine *e, uint64_t now_ms) {
+  pthread_mutex_lock(&e->time->mu);
+  const uint64_t before = e->time->before_begin, counted_ms = (before + engine_now_ns(e) - e->time->begin_mono) / MS;
+  pthread_mutex_unlock(&e->time->mu);
+  return before && now_ms > counted_ms ? now_ms - counted_ms : 0;
 }
 
 uint64_t cluster_time_for_id_ms(dw_engine *e) {

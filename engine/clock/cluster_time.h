@@ -33,6 +33,8 @@ uint64_t cluster_time_expiry_ms(dw_engine *);
 uint64_t cluster_time_last(dw_engine *);
 /* Estimates the timestamp of the next block without advancing the clock. */
 uint64_t cluster_time_estimate(dw_engine *);
+/* Returns how much of a primary's time rests on wall clocks alone: the gap before it began, and later jumps. */
+uint64_t cluster_time_skipped_ms(dw_engine *, uint64_t now_ms);
 /* Returns a primary's time for a new token or transaction id. It does not advance the clock, so a wrong wall clock that
  * is corrected before the next write leaves no trace. If the clock is frozen, the result varies by up to a minute,
  * because ids with the same time could repeat. */

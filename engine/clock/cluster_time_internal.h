@@ -8,12 +8,13 @@
 #include "engine/core/engine.h"
 
 struct cluster_time {
-  pthread_mutex_t mu; /* guards the next five fields; taken after all other locks and never held during I/O */
+  pthread_mutex_t mu; /* guards the next seven fields; taken after all other locks and never held during I/O */
   struct commit_clock clock;
   struct primary_clock primary;
   uint64_t frozen;      /* the time at which a restored cluster is frozen (time_freeze.h); 0 if it is not frozen */
   uint64_t store_bound; /* an upper bound for the blocks of a checkpoint, which this node has not seen */
   bool is_continued;    /* see cluster_time_is_continued */
+  uint64_t before_begin, begin_mono; /* the latest known time at cluster_time_begin, and the monotonic time then */
 
   /* Readers use now_ms without the lock until the monotonic time now_until_ns. */
   atomic_uint_fast64_t now_ms, now_until_ns;

@@ -47,8 +47,10 @@ int write_view_check_increment(struct write_view *v, const void *key, size_t kle
 }
 
 int write_view_check_past_deadline(struct write_view *v, const void *key, size_t klen, uint64_t deadline_ms) {
-  if (!write_view_has_trigger(v, key, klen)) return DW_OK;
-  return engine_write_trigger(v->e)->ops->check_past_deadline(v, key, klen, deadline_ms);
+  const bool has = (!v->worker || long_write_begin_reading(v)) && has_key(v->e, key, klen);
+  const int rc = has ? engine_write_trigger(v->e)->ops->check_past_deadline(v, key, klen, deadline_ms) : DW_OK;
+  if (v->worker) long_write_end_reading(v);
+  return rc;
 }
 
 int write_view_check_missing_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {

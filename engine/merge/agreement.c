@@ -13,8 +13,9 @@ static bool rules_agree(const struct merge_row *a, const struct merge_row *b) {
   if (!a && !b) return true;
   if (!a || !b) return (a ? a : b)->rule.kind == MERGE_LWW;
   if (a->rule.kind != b->rule.kind) return false;
+  const bool is_whole = a->origin.id != RULE_IS_NARROWED && b->origin.id != RULE_IS_NARROWED;
   return a->rule.cluster == b->rule.cluster ||
-         (a->rule.kind == MERGE_HOME && a->holder != b->holder && a->prefix_n == b->prefix_n);
+         (a->rule.kind == MERGE_HOME && a->holder != b->holder && a->prefix_n == b->prefix_n && is_whole);
 }
 
 static int compare_one_way(const char *name, const struct merge_rows *rules, const char *other_name,

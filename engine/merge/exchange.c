@@ -22,7 +22,7 @@ static int encode_within(const struct merge_row *r, struct slice prefix, struct 
   if (slice_begins(row_prefix(r), prefix)) return merge_row_encode(r, out);
   if (!slice_begins(prefix, row_prefix(r))) return DW_OK;
   struct merge_row narrowed = *r;
-  if (r->kind == ROW_RULE) narrowed.holder = 0; /* a link cannot move a home that it carries only a part of */
+  if (r->kind == ROW_RULE) narrowed.holder = 0, narrowed.origin.id = RULE_IS_NARROWED;
   narrowed.prefix_n = (uint8_t)prefix.n;
   memcpy(narrowed.prefix, prefix.data, prefix.n);
   return merge_row_encode(&narrowed, out);
@@ -71,19 +71,20 @@ static int not_ready(dw_engine *e, const struct merge_state *s, struct slice pre
                  merge_printable(prefix).text, *why ? ", and cannot continue: " : "", why);
 }
 
-static uint64_t families_of(const struct merge_state *s) {
+static uint64_t hash_rules(const struct merge_state *s) {
   uint64_t sum = 0;
   EACH_ROW(r, &s->settings, ROW_RULE) {
-    const uint64_t row[] = {hash64(r->prefix, r->prefix_n), merge_rule_family(r->rule.kind)};
+    const uint64_t row[] = {hash64(r->prefix, r->prefix_n), merge_rule_family(r->rule.kind),
+                            r->rule.kind == MERGE_HOME ? r->rule.cluster : 0};
     sum += hash64(row, sizeof row);
   }
   return sum;
 }
 
-int merge_check_families(struct write_view *v, uint64_t families) {
+int merge_check_rules_hash(struct write_view *v, uint64_t rules_hash) {
   struct merge *m;
   const int rc = merge_begin(v, &m);
-  return rc || families_of(&m->state) == families ? rc : dw_fail(DW_STALE, "this cluster's merge rules have changed");
+  return rc || hash_rules(&m->state) == rules_hash ? rc : dw_fail(DW_STALE, "this cluster's merge rules have changed");
 }
 
 static bool concerns_all_links(const struct merge_row *r) {
@@ -98,7 +99,7 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   put_u64(bytes, origin.cluster);
   put_u64(bytes + 8, origin.id);
   memcpy(out->name, s->name, sizeof out->name);
-  out->families = families_of(s);
+  out->rules_hash = hash_rules(s);
   out->origin.len = out->rules.len = out->progress.len = out->skipped.len = out->support.len = 0;
   out->relations = merge_replacements_hash(s);
   out->awaits_others = false;
@@ -109,6 +110,8 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   if (rc == DW_OK) rc = merge_row_encode(&own, &out->progress);
   for (size_t i = 0; rc == DW_OK && i < s->progress.count; i++)
     if (concerns_all_links(&s->progress.at[i])) rc = merge_row_encode(&s->progress.at[i], &out->progress);
+  const struct merge_row moves = {.kind = ROW_MOST_MOVES, .number = home_most_moves(s)};
+  if (rc == DW_OK && moves.number) rc = merge_row_encode(&moves, &out->progress);
   if (rc == DW_OK) rc = buf_append(&out->support, &(uint8_t){merge_is_upgraded(s, s->cluster)}, 1);
   EACH_ROW(r, &s->progress, ROW_ERASED_STOCK)
   if (rc == DW_OK && s->recovery.is_needed) rc = merge_row_encode(r, &out->progress);

@@ -47,9 +47,9 @@ struct merge_summary {
   struct buf support;                 /* changes when the source must see a new HELLO for merge_note_puller */
   uint64_t incarnation;
   bool has_restored_rights;
-  bool awaits_others; /* another cluster may have writes that this one has lost */
-  uint64_t relations; /* a hash of its direct pullers and of the replacements that it has accepted */
-  uint64_t families;  /* a hash that changes when a prefix gets a rule of another family */
+  bool awaits_others;  /* another cluster may have writes that this one has lost */
+  uint64_t relations;  /* a hash of its direct pullers and of the replacements that it has accepted */
+  uint64_t rules_hash; /* a hash that changes when a prefix gets another home, or a rule of another family */
 };
 /* Replaces the summary with the cluster's state at the snapshot, within the prefixes. Returns DW_NOT_FOUND, with a
  * message for the operator, unless the prefixes are linked and all of their keys have records. The name and the
@@ -215,8 +215,8 @@ struct merge_unlinking {
 int merge_check_unlinking(const char *function, const dw_engine *, const struct merge_unlinking *); /* the arguments */
 int merge_decide_unlink(void *merge_unlinking, struct write_view *, dw_batch *out);
 int merge_decide_relink(void *merge_unlinking, struct write_view *, dw_batch *out);
-/* Returns DW_STALE unless this cluster still has the `families` of the summary that the source has compared. */
-int merge_check_families(struct write_view *, uint64_t families);
+/* Returns DW_STALE unless this cluster still has the `rules_hash` of the summary that the source has compared. */
+int merge_check_rules_hash(struct write_view *, uint64_t rules_hash);
 /* Sees the merge's `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It
  * returns DW_NOT_FOUND to discard the record. */
 struct merge;

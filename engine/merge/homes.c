@@ -2,46 +2,91 @@
  *
  * A move travels with the old home's progress. Any other change is made in each cluster: a first home, or a longer
  * prefix that gets or loses a home of its own. The new home then marks the change with a write, and waits until the
- * others have confirmed that. Links carry progress only between clusters whose rules agree, and only after their
- * earlier writes. */
+ * others have confirmed that. A cluster that is linked in only one direction confirms nothing, so the new home waits
+ * for progress from that cluster itself. Links carry progress only between clusters whose rules agree, and only after
+ * their earlier writes. */
 #include "engine/merge/recovery/recovery.h"
 #include "engine/merge/tasks.h"
-
-#define WAIT_NS 5000000000u
+#include "engine/txn/reservations.h"
 
 static bool is_home(const struct merge_state *s, struct merge_rule rule) {
   return rule.kind == MERGE_HOME && rule.cluster == s->cluster;
 }
 
-/* A cluster that this one only pulls from never confirms anything. */
-static bool can_confirm(const struct merge_state *s, uint64_t cluster, struct slice keys) {
-  EACH_ROW(r, &s->progress, ROW_PULLER) {
-    if (r->holder == cluster && slice_begins(keys, row_prefix(r)) &&
-        merge_known_incarnation(&s->progress, cluster, s->cluster, keys))
-      return true;
+static bool links_part_of(const struct merge_state *s, struct slice prefix) {
+  EACH_ROW(r, &s->settings, ROW_LINKED) {
+    if (prefixes_overlap(prefix, row_prefix(r))) return true;
   }
-  return merge_has_pulled(s, cluster, keys);
+  return false;
 }
 
-static uint64_t find_unconfirmed(const struct merge_state *s, const struct merge_row *change) {
-  EACH_ROW(r, &s->progress, ROW_SEEN) {
-    if (!merge_is_sharer(s, r) || !prefixes_overlap(row_prefix(change), row_prefix(r))) continue;
-    const struct slice keys = narrower_prefix(r, row_prefix(change));
-    if (merge_rows_seen(&s->progress, r->holder, keys, change->origin) < change->number &&
-        can_confirm(s, r->holder, keys))
-      return r->holder;
-  }
-  return 0;
+/* Returns true if the keys, which begin with the prefix, take their rule from a longer one. */
+static bool has_longer_rule(const struct merge_state *s, struct slice keys, struct slice prefix) {
+  const struct merge_row *rule = merge_rows_match(&s->settings, ROW_RULE, keys);
+  return rule && rule->prefix_n > prefix.n;
 }
 
-uint64_t home_find_awaited(const struct merge_state *s, struct slice key) {
-  EACH_ROW(change, &s->progress, ROW_NEW_HOME) {
-    const struct merge_row *rule = merge_rows_match(&s->settings, ROW_RULE, key);
-    if (!slice_begins(key, row_prefix(change)) || (rule && rule->prefix_n > change->prefix_n)) continue;
-    const uint64_t cluster = find_unconfirmed(s, change);
-    if (cluster) return cluster;
-  }
-  return 0;
+/* ---- checks before a rule changes ------------------------------------------------------------------ */
+
+struct home {
+  dw_engine *e;
+  const struct merge_state *state;
+  struct slice prefix; /* that of the change */
+  const struct merge_row *rule;
+};
+
+static int check_reservation(void *arg, const struct reservation *r) {
+  const struct home *h = arg;
+  const struct slice key = buf_slice(&r->key);
+  if (!slice_begins(key, h->prefix) || !merge_is_linked(h->state, key) ||
+      merge_rows_match(&h->state->settings, ROW_RULE, key) != h->rule)
+    return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "the rule was not changed: the key %s has an open reservation, which only this cluster can refund "
+                 "while it is the home. Stop reserving, and try again when the reservations have ended",
+                 merge_key_label(h->e, key).text);
+}
+
+/* Reservations are not linked, so a cluster must not give up the home of their counters. */
+int home_check_reservations(struct merge *m, struct write_view *v, struct slice prefix, struct merge_rule after) {
+  struct home h = {write_view_engine(v), &m->state, prefix, merge_rows_match(&m->state.settings, ROW_RULE, prefix)};
+  if (!h.rule || !is_home(&m->state, h.rule->rule) || is_home(&m->state, after)) return DW_OK;
+  return m->state.any_linked ? reservations_each_held(v, check_reservation, &h) : DW_OK;
+}
+
+/* Rules are set before the first link, and a source never hears from a cluster that only pulls. So a cluster that knows
+ * no other one accepts any name. */
+int home_check_known(const struct merge_state *s, const struct merge_row *row) {
+  const uint64_t home = row->rule.cluster;
+  if (row->rule.kind == MERGE_HOME && merge_is_forgotten(s, home)) return merge_refuse_forgotten(s->name, row->name);
+  if (row->rule.kind != MERGE_HOME || home == s->cluster ||
+      !merge_rows_match(&s->progress, ROW_NAME, (struct slice){0}) || merge_knew(&s->progress, home, UINT64_MAX))
+    return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "the rule was not changed: the cluster %s knows no cluster named %s, so nobody could write these "
+                 "keys. If that cluster will be linked later, use force",
+                 s->name, row->name);
+}
+
+/* ---- moves ----------------------------------------------------------------------------------------- */
+
+int home_move(const struct merge_state *s, const struct merge_row *old, struct merge_row *rule, unsigned flags) {
+  if (!merge_rows_match(&s->settings, ROW_LINKED, row_prefix(rule))) return DW_OK;
+  rule->holder = old->holder + 1;
+  if (flags & DW_MERGE_FORCE || old->rule.cluster == s->cluster) return DW_OK;
+  return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
+                 old->name);
+}
+
+uint64_t home_most_moves(const struct merge_state *s) {
+  uint64_t moves = merge_rows_number(&s->progress, ROW_MOST_MOVES);
+  EACH_ROW(r, &s->settings, ROW_RULE) moves = greatest(moves, r->holder);
+  return moves;
+}
+
+/* The earlier home may have written under a rule that this cluster has removed, or whose moves it never received. */
+void home_outrank_others(const struct merge_state *s, struct merge_row *rule) {
+  if (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) rule->holder = home_most_moves(s) + 1;
 }
 
 bool home_withholds_move(const struct merge_state *s, const struct merge_row *rule) {
@@ -53,12 +98,71 @@ bool home_withholds_move(const struct merge_state *s, const struct merge_row *ru
   return false;
 }
 
-void home_outrank_others(const struct merge_state *s, struct merge_row *rule) {
-  if (!is_home(s, rule->rule) || !merge_rows_match(&s->settings, ROW_LINKED, row_prefix(rule))) return;
-  EACH_ROW(r, &s->settings, ROW_RULE) {
-    if (r->rule.kind == MERGE_HOME && slice_begins(row_prefix(rule), row_prefix(r)))
-      rule->holder = greatest(rule->holder, r->holder + 1);
+/* If a failover lost the change, the old and the new home would both take writes. */
+static int hand_over(struct merge *m, struct write_view *v, struct slice prefix) {
+  const int rc = recovery_check(m, prefix, "move a home without force");
+  return rc ? rc : write_view_require_failover_safety(v);
+}
+
+/* ---- the wait of a new home ------------------------------------------------------------------------ */
+
+static bool can_confirm(const struct merge_state *s, uint64_t cluster, struct slice keys) {
+  EACH_ROW(r, &s->progress, ROW_PULLER) {
+    if (r->holder == cluster && slice_begins(keys, row_prefix(r)) &&
+        merge_known_incarnation(&s->progress, cluster, s->cluster, keys))
+      return true;
   }
+  return merge_has_pulled(s, cluster, keys);
+}
+
+static uint64_t find_unconfirmed(const struct merge_state *s, const struct merge_row *wait) {
+  for (const struct merge_row *r = s->progress.at; r && r < s->progress.at + s->progress.count; r++) {
+    if (!merge_is_sharer(s, r) || !prefixes_overlap(row_prefix(wait), row_prefix(r))) continue;
+    const struct slice keys = narrower_prefix(r, row_prefix(wait));
+    if ((wait->holder ? r->holder == wait->holder : can_confirm(s, r->holder, keys)) &&
+        merge_rows_seen(&s->progress, r->holder, keys, wait->origin) < wait->number)
+      return r->holder;
+  }
+  return 0;
+}
+
+uint64_t home_find_awaited(const struct merge_state *s, struct slice key) {
+  const struct merge_row *rule = merge_rows_match(&s->settings, ROW_RULE, key);
+  if (!rule || rule->rule.kind != MERGE_HOME) return 0;
+  EACH_ROW(wait, &s->progress, ROW_NEW_HOME) {
+    if (!slice_begins(key, row_prefix(wait)) || rule->prefix_n > wait->prefix_n) continue;
+    const uint64_t cluster = find_unconfirmed(s, wait);
+    if (cluster) return cluster;
+  }
+  return 0;
+}
+
+/* Returns true for the present home of the prefix, a direct source of the keys, and a cluster that is still awaited. */
+static bool may_write_as_home(const struct merge_state *s, uint64_t cluster, struct slice prefix, struct slice keys) {
+  const struct merge_rule rule = merge_rule_of(s, prefix);
+  for (const struct merge_row *r = s->progress.at; r && r < s->progress.at + s->progress.count; r++) {
+    const bool is_source = r->kind == ROW_PULLED && r->holder == s->cluster && r->origin.cluster == cluster;
+    if ((is_source || (r->kind == ROW_NEW_HOME && r->holder == cluster)) && prefixes_overlap(keys, row_prefix(r)))
+      return true;
+  }
+  return rule.kind == MERGE_HOME && rule.cluster == cluster;
+}
+
+/* Adds a row for the clusters that can confirm the change, and one for each other cluster that must be awaited. */
+static int add_waits(struct merge_state *s, const struct merge_row *change) {
+  const struct slice prefix = row_prefix(change);
+  int rc = find_unconfirmed(s, change) ? merge_rows_add(&s->progress, change) : DW_OK;
+  for (size_t i = 0, count = s->progress.count; rc == DW_OK && i < count; i++) {
+    const struct merge_row *r = &s->progress.at[i];
+    if (!merge_is_sharer(s, r) || !prefixes_overlap(prefix, row_prefix(r))) continue;
+    struct merge_row wait = merge_row_of(ROW_NEW_HOME, narrower_prefix(r, prefix));
+    wait.origin = change->origin, wait.number = change->number, wait.holder = r->holder;
+    const struct slice keys = row_prefix(&wait);
+    if (!has_longer_rule(s, keys, prefix) && !can_confirm(s, r->holder, keys) &&
+        may_write_as_home(s, r->holder, prefix, keys))
+      rc = merge_rows_add(&s->progress, &wait);
+  }
+  return rc;
 }
 
 /* A longer prefix with a rule of its own goes on waiting. */
@@ -66,24 +170,12 @@ static int stop_waiting(struct merge *m, dw_batch *out, struct slice prefix) {
   struct merge_rows *rows = &m->state.progress;
   const size_t before = rows->count;
   for (size_t i = before; i-- > 0;) {
-    if (rows->at[i].kind != ROW_NEW_HOME || !slice_begins(row_prefix(&rows->at[i]), prefix)) continue;
-    const struct merge_row *rule = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&rows->at[i]));
-    if (!rule || rule->prefix_n <= prefix.n) merge_rows_remove_one(rows, &rows->at[i]);
+    struct merge_row *r = &rows->at[i];
+    if (r->kind == ROW_NEW_HOME && slice_begins(row_prefix(r), prefix) &&
+        !has_longer_rule(&m->state, row_prefix(r), prefix))
+      merge_rows_remove_one(rows, r);
   }
   return rows->count == before ? DW_OK : merge_save_progress(m, out);
-}
-
-static bool links_part_of(const struct merge_state *s, struct slice prefix) {
-  EACH_ROW(r, &s->settings, ROW_LINKED) {
-    if (prefixes_overlap(prefix, row_prefix(r))) return true;
-  }
-  return false;
-}
-
-/* If a failover lost the change, the old and the new home would both take writes. */
-static int hand_over(struct merge *m, struct write_view *v, struct slice prefix) {
-  const int rc = recovery_check(m, prefix, "move a home without force");
-  return rc ? rc : write_view_require_failover_safety(v);
 }
 
 int home_change_rule(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_rule_change *change,
@@ -96,36 +188,37 @@ int home_change_rule(struct merge *m, struct write_view *v, dw_batch *out, const
     return links_part_of(s, prefix) ? hand_over(m, v, prefix) : DW_OK;
   if (change->flags & DW_MERGE_DRY_RUN) return DW_OK;
   if (is_forced) return stop_waiting(m, out, prefix);
+  if (!is_home(s, after) || (was_home && !home_find_awaited(s, prefix))) return DW_OK;
+  const size_t before = s->progress.count;
   wait.origin = m->origin;
   wait.number = write_view_lsn(v);
-  if (!is_home(s, after) || (was_home && !home_find_awaited(s, prefix)) || !find_unconfirmed(s, &wait)) return DW_OK;
+  m->trigger->loaded = false;
+  int rc = add_waits(s, &wait);
+  if (rc || s->progress.count == before) return rc;
   merge_mark(m);
-  int rc = merge_rows_add(&s->progress, &wait);
-  if (rc == DW_OK) rc = merge_save_progress(m, out);
+  rc = merge_save_progress(m, out);
   return rc ? rc : merge_save_mark(m, v, out);
 }
 
 int home_await_others(struct merge *m, struct write_view *v, struct slice key) {
   const uint64_t cluster = home_find_awaited(&m->state, key);
   if (!cluster) return DW_OK;
-  if (!write_trigger_may_wait(v, WAIT_NS))
-    return dw_fail(
-        DW_CONFLICT,
-        "nothing was written: this cluster becomes the home of the key once the cluster %s has confirmed the "
-        "same rule; see `dabbawal link list`. If that cluster is lost or does not pull the key, set the rule again "
-        "with force",
-        merge_cluster_name(&m->state, cluster).text);
-  const int rc = merge_record_key(&(struct merge_key){.key = key}, &m->record_key);
-  if (rc) return rc;
-  merge_tasks_look_again(m);
-  return write_trigger_wait(v);
+  if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
+  return dw_fail(DW_CONFLICT,
+                 "nothing was written: this cluster becomes the home of the key once the cluster %s has confirmed the "
+                 "same rule; see `dabbawal link list`. If no link brings its answer, stop its writes and set the rule "
+                 "again with force",
+                 merge_cluster_name(&m->state, cluster).text);
 }
 
-void home_end_waits(struct merge *m, struct write_view *v, bool *changed) {
+void home_end_waits(struct merge *m, struct write_view *v, struct merge_prefixes p, uint64_t sender, bool *changed) {
   struct merge_rows *rows = &m->state.progress;
   for (size_t i = rows->count; i-- > 0;) {
-    if (rows->at[i].kind != ROW_NEW_HOME || find_unconfirmed(&m->state, &rows->at[i])) continue;
-    merge_rows_remove_one(rows, &rows->at[i]);
+    struct merge_row *r = &rows->at[i];
+    if (r->kind != ROW_NEW_HOME) continue;
+    const bool has_answered = r->holder && r->holder == sender && merge_prefixes_match(p, row_prefix(r));
+    if (!has_answered && find_unconfirmed(&m->state, r)) continue;
+    merge_rows_remove_one(rows, r);
     write_trigger_wake(v);
     *changed = true;
   }

@@ -184,8 +184,9 @@ static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete
   if (!merge_is_linked(s, key)) return DW_OK;
   if (reason == DELETE_EVICTED) return dw_fail(DW_CONFLICT, "a key that was chosen for eviction is now linked");
   int rc = reason == DELETE_EXPIRED ? check_home(s, key) : check_may_write(l, key);
-  if (rc) return reason == DELETE_EXPIRED ? DW_OK : rc;                    /* the home's own delete will arrive */
-  if (reason == DELETE_EXPIRED && home_find_awaited(s, key)) return DW_OK; /* the old home may have extended the TTL */
+  if (rc) return reason == DELETE_EXPIRED ? DW_OK : rc; /* the home's own delete will arrive */
+  if (reason == DELETE_EXPIRED && s->has_new_home && home_find_awaited(s, key))
+    return DW_OK; /* the old home may have extended the TTL */
   if (merge_rule_type(merge_rule_of(s, key))) return local_delete_elements(l, &k, reason == DELETE_EXPIRED);
   if ((rc = local_load(l, &k)) || !l->m->stored.len) return rc; /* no other cluster knows the key */
   const struct merge_update u = {.kind = reason == DELETE_EXPIRED ? MERGE_MARK_EXPIRED : MERGE_DELETE};
@@ -309,7 +310,7 @@ static bool owns_op(const struct wal_op *op) {
 
 static int waited_in_vain(void) {
   return dw_fail(DW_TIMEOUT, "nothing was written: this or an earlier write of this client waits for `bounded` stock "
-                             "from another cluster, or for a new home to be confirmed; try again");
+                             "or an answer from another cluster; try again");
 }
 
 const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY,

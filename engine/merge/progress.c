@@ -202,7 +202,8 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
     const struct merge_row *r = &rows.at[i];
     if (r->kind == ROW_NAME) rc = learn_name(m, *r, merge_write_ms(v), &changed);
-    if (r->kind == ROW_DROPPED_TIME || (r->kind == ROW_UPGRADED && r->holder != m->state.cluster))
+    if (r->kind == ROW_DROPPED_TIME || r->kind == ROW_MOST_MOVES ||
+        (r->kind == ROW_UPGRADED && r->holder != m->state.cluster))
       rc = merge_rows_raise(&m->state.progress, r, &changed);
     if (r->kind == ROW_LEFT) rc = merge_learn_left(&m->state, r, &changed);
     if (!merge_prefixes_match(p, row_prefix(r))) continue;
@@ -219,7 +220,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   if (rc == DW_OK) rc = recovery_notice_progress(m, &rows, sender, &changed);
   merge_rows_free(&rows);
   if (changed) merge_remove_forgotten(&m->state, &changed);
-  if (rc == DW_OK) home_end_waits(m, v, &changed);
+  if (rc == DW_OK) home_end_waits(m, v, p, sender, &changed);
   if (changed || moved) m->trigger->loaded = false;
   if (rc == DW_OK && moved) rc = merge_save_settings(m, v, out);
   return rc || !changed ? rc : merge_save_progress(m, out);

@@ -6,7 +6,6 @@
 #include "engine/format/features.h"
 #include "engine/merge/recovery/recovery.h"
 #include "engine/role/history.h"
-#include "engine/txn/reservations.h"
 
 #define MAX_SCANS 4u
 
@@ -97,33 +96,6 @@ static bool removes(const char *rule) {
   return strcmp(rule, "none") == 0;
 }
 
-struct home {
-  dw_engine *e;
-  const struct merge_state *state;
-  struct slice prefix; /* that of the change */
-  const struct merge_row *rule;
-};
-
-static int check_reservation(void *arg, const struct reservation *r) {
-  const struct home *h = arg;
-  const struct slice key = buf_slice(&r->key);
-  if (!slice_begins(key, h->prefix) || !merge_is_linked(h->state, key) ||
-      merge_rows_match(&h->state->settings, ROW_RULE, key) != h->rule)
-    return DW_OK;
-  return dw_fail(DW_CONFLICT,
-                 "the rule was not changed: the key %s has an open reservation, which only this cluster can refund "
-                 "while it is the home. Stop reserving, and try again when the reservations have ended",
-                 merge_key_label(h->e, key).text);
-}
-
-/* Reservations are not linked, so a cluster must not give up the home of their counters. */
-static int check_reservations(struct merge *m, struct write_view *v, struct slice prefix, struct merge_rule after) {
-  struct home h = {write_view_engine(v), &m->state, prefix, merge_rows_match(&m->state.settings, ROW_RULE, prefix)};
-  if (!h.rule || h.rule->rule.kind != MERGE_HOME || h.rule->rule.cluster != m->state.cluster) return DW_OK;
-  if (after.kind == MERGE_HOME && after.cluster == m->state.cluster) return DW_OK;
-  return m->state.any_linked ? reservations_each_held(v, check_reservation, &h) : DW_OK;
-}
-
 static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, struct merge_rule_change *change,
                        struct merge_row *old) {
   const struct slice prefix = slice_of_bytes(change->prefix);
@@ -131,33 +103,11 @@ static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, str
   if (!old)
     return dw_fail(DW_NOT_FOUND, "the prefix \"%s\" has no merge rule of its own", merge_printable(prefix).text);
   int rc = merge_check_since_scan(m, v, change);
-  if (rc == DW_OK) rc = check_reservations(m, v, prefix, merge_outer_rule(&m->state, prefix));
+  if (rc == DW_OK) rc = home_check_reservations(m, v, prefix, merge_outer_rule(&m->state, prefix));
   if (rc == DW_OK) rc = home_change_rule(m, v, out, change, merge_outer_rule(&m->state, prefix));
   if (rc || change->flags & DW_MERGE_DRY_RUN) return rc;
   *old = rows->at[--rows->count];
   return merge_save_settings(m, v, out);
-}
-
-static int move_home(struct merge *m, const struct merge_row *old, struct merge_row *row, unsigned flags) {
-  if (!merge_rows_match(&m->state.settings, ROW_LINKED, row_prefix(row))) return DW_OK;
-  row->holder = old->holder + 1;
-  if (flags & DW_MERGE_FORCE || old->rule.cluster == m->state.cluster) return DW_OK;
-  return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
-                 old->name);
-}
-
-/* Rules are set before the first link, and a source never hears from a cluster that only pulls. So a cluster that knows
- * no other one accepts any name. */
-static int check_home_is_known(const struct merge_state *s, const struct merge_row *row) {
-  const uint64_t home = row->rule.cluster;
-  if (row->rule.kind == MERGE_HOME && merge_is_forgotten(s, home)) return merge_refuse_forgotten(s->name, row->name);
-  if (row->rule.kind != MERGE_HOME || home == s->cluster ||
-      !merge_rows_match(&s->progress, ROW_NAME, (struct slice){0}) || merge_knew(&s->progress, home, UINT64_MAX))
-    return DW_OK;
-  return dw_fail(DW_INVALID,
-                 "the rule was not changed: the cluster %s knows no cluster named %s, so nobody could write these "
-                 "keys. If that cluster will be linked later, use force",
-                 s->name, row->name);
 }
 
 /* An older release cannot decode the rule. */
@@ -182,10 +132,11 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
   if (!old && rules >= DW_MAX_MERGE_RULES)
     return dw_fail(DW_INVALID, "a cluster can have at most %u merge rules", DW_MAX_MERGE_RULES);
-  rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME ? move_home(m, old, &row, change->flags)
-                                                                          : merge_check_since_scan(m, v, change);
-  if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_home_is_known(&m->state, &row);
-  if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_reservations(m, v, row_prefix(&row), row.rule);
+  rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME
+           ? home_move(&m->state, old, &row, change->flags)
+           : merge_check_since_scan(m, v, change);
+  if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = home_check_known(&m->state, &row);
+  if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = home_check_reservations(m, v, row_prefix(&row), row.rule);
   if (rc == DW_OK && row.rule.kind == MERGE_ZSET) rc = allow_zset(m, v, out, change);
   if (rc == DW_OK) rc = home_change_rule(m, v, out, change, row.rule);
   if (change->flags & DW_MERGE_FORCE) home_outrank_others(&m->state, &row);

@@ -31,6 +31,7 @@ void merge_note_primary(dw_engine *e, const struct merge_state *s) {
   pthread_mutex_lock(&m->clock_mu);
   m->primary_since_ms = greatest(monotonic_ms, (uint64_t)1);
   m->confirmed_ms = merge_rows_number(&s->progress, ROW_CONFIRMED_TIME);
+  m->lead_ms = merge_rows_number(&s->progress, ROW_CLOCK_LEAD);
   pthread_mutex_unlock(&m->clock_mu);
 }
 
@@ -54,6 +55,23 @@ uint64_t merge_slowest_ms(dw_engine *e, uint64_t wall_ms) {
   const uint64_t slowest = linked_clock_slowest(&m->linked_clock, wall_ms, monotonic_ms);
   pthread_mutex_unlock(&m->clock_mu);
   return slowest;
+}
+
+uint64_t merge_lead_ms(dw_engine *e, const struct merge_state *s, uint64_t now_ms) {
+  struct merge *m = merge_of(e);
+  const uint64_t slowest_ms = merge_slowest_ms(e, now_ms);
+  if (slowest_ms) return now_ms - slowest_ms;
+  if (!s->pulls || !recovery_knows_other_cluster(s)) return 0;
+  pthread_mutex_lock(&m->clock_mu);
+  const uint64_t earlier_ms = m->lead_ms;
+  pthread_mutex_unlock(&m->clock_mu);
+  const uint64_t stored_ms = merge_rows_number(&s->progress, ROW_CLOCK_LEAD);
+  return least(greatest(stored_ms, earlier_ms + cluster_time_skipped_ms(e, now_ms)), now_ms);
+}
+
+bool merge_should_store_lead(const struct merge_state *s, uint64_t lead_ms) {
+  const uint64_t stored_ms = merge_rows_number(&s->progress, ROW_CLOCK_LEAD);
+  return greatest(lead_ms, stored_ms) - least(lead_ms, stored_ms) > MERGE_EARLY_EXPIRY_MS;
 }
 
 static bool is_only_pulled_from(const struct merge_state *s) {

@@ -50,8 +50,12 @@ enum merge_row_kind {
   ROW_RESTORED_RIGHTS = 'b', /* the incarnation `origin.id` has linked stock or home keys of `prefix` after a gap */
   ROW_UNLINKED = 'L', /* a setting: `origin` has unlinked `prefix`; `number` is 1 once it has no records (unlink.c) */
   ROW_RELINKED = 'c', /* this cluster has relinked the stock of `prefix` at the LSN `number` (recovery/) */
-  ROW_NEW_HOME = 'H', /* this cluster has made itself the home of `prefix` at the LSN `number` of `origin` (homes.c) */
-  ROW_LEFT = 'g',     /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
+  /* This cluster has made itself the home of `prefix` at the LSN `number` of `origin`. It waits for `holder`, or for
+   * all clusters that can confirm if that is 0 (homes.c). */
+  ROW_NEW_HOME = 'H',
+  ROW_MOST_MOVES = 'M', /* `number` is the highest home_most_moves that another cluster has reported */
+  ROW_CLOCK_LEAD = 'A', /* `number` is the merge_lead_ms that was stored last */
+  ROW_LEFT = 'g',       /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */
@@ -59,6 +63,9 @@ enum merge_row_kind {
 
 /* As the holder of a ROW_SEEN: the origin is retired. It has ended, and all clusters have all of its writes. */
 #define EVERY_CLUSTER 1u
+/* As the `origin.id` of a summary's ROW_RULE: the link carries only a part of its prefix, so it cannot move the home.
+ */
+#define RULE_IS_NARROWED 1u
 
 struct merge_row {
   uint8_t kind, prefix_n;
@@ -244,6 +251,7 @@ struct merge {
   struct linked_clock linked_clock, puller_clocks;
   uint64_t primary_since_ms; /* by the monotonic clock */
   uint64_t confirmed_ms;     /* the ROW_CONFIRMED_TIME at that time, or 0 */
+  uint64_t lead_ms;          /* likewise the ROW_CLOCK_LEAD */
 };
 
 static inline struct merge *merge_of(const dw_engine *e) {
@@ -265,6 +273,10 @@ bool merge_upkeep_holds_expiry(dw_engine *, const struct sweep_record *, uint64_
 
 /* shared_time.c, for any thread. The first is linked_clock_slowest for this cluster's sources. */
 uint64_t merge_slowest_ms(dw_engine *, uint64_t wall_ms);
+/* Returns how far this cluster's time is ahead of the slowest of those clocks. Until a link has connected, it returns
+ * the most that this can be: the stored lead, and the time that this primary has skipped. */
+uint64_t merge_lead_ms(dw_engine *, const struct merge_state *, uint64_t now_ms);
+bool merge_should_store_lead(const struct merge_state *, uint64_t lead_ms); /* as the ROW_CLOCK_LEAD */
 /* Returns the time up to which expired linked keys may be deleted, or 0 if none may be yet. */
 uint64_t merge_expiry_ms(dw_engine *, const struct merge_state *, uint64_t wall_ms);
 uint64_t merge_puller_offset_ms(dw_engine *, const struct merge_state *); /* as in dw_merge_status */
@@ -432,6 +444,12 @@ int merge_learn_left(struct merge_state *, const struct merge_row *, bool *chang
 
 /* ---- homes.c --------------------------------------------------------------------------------------- */
 
+/* These return an error if the prefix must not get the rule without force. The third is for a `home` rule that replaces
+ * another one, and counts the move in it. */
+int home_check_reservations(struct merge *, struct write_view *, struct slice prefix, struct merge_rule after);
+int home_check_known(const struct merge_state *, const struct merge_row *);
+int home_move(const struct merge_state *, const struct merge_row *old, struct merge_row *, unsigned flags);
+uint64_t home_most_moves(const struct merge_state *); /* of any home that this cluster has heard of */
 /* Call it just before the prefix gets the rule `after`, also if that is an outer prefix's rule. */
 int home_change_rule(struct merge *, struct write_view *, dw_batch *out, const struct merge_rule_change *,
                      struct merge_rule after);
@@ -444,7 +462,7 @@ void home_outrank_others(const struct merge_state *, struct merge_row *);
 /* For a write to a key whose home is this cluster. Makes it wait for such a cluster, and then returns DW_CONFLICT. */
 int home_await_others(struct merge *, struct write_view *, struct slice key);
 /* Call it after merging another cluster's progress. It sets *changed if the caller must save its own. */
-void home_end_waits(struct merge *, struct write_view *, bool *changed);
+void home_end_waits(struct merge *, struct write_view *, struct merge_prefixes, uint64_t sender, bool *changed);
 
 /* ---- rule_check.c ---------------------------------------------------------------------------------- */
 

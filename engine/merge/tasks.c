@@ -148,6 +148,13 @@ void merge_tasks_look_again(struct merge *m) {
   if (first) sweep_wake(m->engine);
 }
 
+int merge_tasks_delay_write(struct merge *m, struct write_view *v, struct slice key) {
+  const int rc = merge_record_key(&(struct merge_key){.key = key}, &m->record_key);
+  if (rc) return rc;
+  merge_tasks_look_again(m);
+  return write_trigger_wait(v);
+}
+
 static bool has_tasks(const struct merge_row *rule) {
   return rule->rule.kind == MERGE_BOUNDED || rule->rule.kind == MERGE_SCRIPT;
 }

@@ -21,6 +21,9 @@ void merge_tasks_note_record(struct merge *, const struct merge_record *);
 void merge_tasks_note_shortage(struct merge *, int64_t needed);
 void merge_tasks_note_expiry(struct merge *); /* queues the key that was loaded last for local_shrink_expired */
 void merge_tasks_look_again(struct merge *);  /* queues the key that was loaded last, in a moment */
+/* For a write that waits for a link's answer, after write_trigger_may_wait. Returns an error to pass on. */
+int merge_tasks_delay_write(struct merge *, struct write_view *, struct slice key);
+#define LINK_WAIT_NS 5000000000u /* how long such a write may wait */
 /* Call it after the settings or the progress have changed. */
 void merge_tasks_note_state(struct merge *);
 

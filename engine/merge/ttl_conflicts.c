@@ -3,6 +3,7 @@
 #include "engine/clock/cluster_time.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/merge/recovery/recovery.h"
+#include "engine/merge/tasks.h"
 
 /* ---- wrong clocks ---------------------------------------------------------------------------------- */
 
@@ -14,30 +15,53 @@ static int refuse(struct slice key, const char *event, uint64_t offset_ms, const
                  merge_printable(key).text, event, (unsigned long long)(offset_ms / 1000), direction);
 }
 
-/* The commit of a prepared transaction was promised, so it is not refused. */
+static bool has_heard_clock(struct write_view *v) {
+  return merge_slowest_ms(write_view_engine(v), write_view_now_ms(v)) != 0;
+}
+
+static int refuse_as_early(struct write_view *v, struct slice key, const char *event, uint64_t lead_ms) {
+  if (has_heard_clock(v)) return refuse(key, event, lead_ms, "behind");
+  return dw_fail(DW_CONFLICT,
+                 "nothing was written: the key \"%s\" %s by this cluster's clock, but no link has confirmed that clock "
+                 "since the cluster was down. Try again in %llu seconds, delete the key first, or remove the "
+                 "links to clusters that are gone; see `dabbawal link list`",
+                 merge_printable(key).text, event, (unsigned long long)(lead_ms / 1000));
+}
+
+/* The commit of a prepared transaction was promised, so it is not refused. A counter or a merged collection need not
+ * wait for a link, because ttl_undo_early_expiry repairs or logs what it loses. */
 int ttl_check_new_start(struct merge *m, struct write_view *v, struct slice key, uint64_t deadline_ms) {
   const uint64_t now_ms = write_view_now_ms(v);
   if (!deadline_passed(deadline_ms, now_ms) || write_view_locking(v)->releases) return DW_OK;
-  const uint64_t slowest_ms = merge_slowest_ms(write_view_engine(v), now_ms);
-  if (!slowest_ms || !merge_expires_early(&m->record, deadline_ms, m->state.cluster, slowest_ms)) return DW_OK;
-  return refuse(key, "has expired", now_ms - slowest_ms, "behind");
+  const uint64_t lead_ms = merge_lead_ms(m->engine, &m->state, now_ms);
+  if (!merge_expires_early(&m->record, deadline_ms, m->state.cluster, now_ms - lead_ms)) return DW_OK;
+  if (!has_heard_clock(v)) {
+    if (merge_rule_family(merge_rule_of(&m->state, key).kind) != MERGE_LWW) return DW_OK;
+    const bool has_just_begun = now_ms < m->epoch_began_ms + LINK_WAIT_NS / 1000000u;
+    if (has_just_begun && write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
+  }
+  return refuse_as_early(v, key, "has expired", lead_ms);
 }
 
 int ttl_check_past_deadline(struct write_view *v, const void *key, size_t klen, uint64_t deadline_ms) {
-  const uint64_t now_ms = write_view_now_ms(v), slowest_ms = merge_slowest_ms(write_view_engine(v), now_ms);
-  if (!slowest_ms || deadline_ms <= slowest_ms + MERGE_EARLY_EXPIRY_MS) return DW_OK;
-  return refuse((struct slice){key, klen}, "would expire at once", now_ms - slowest_ms, "behind");
+  const struct merge *m = merge_of(write_view_engine(v));
+  const uint64_t now_ms = write_view_now_ms(v), lead_ms = merge_lead_ms(m->engine, &m->state, now_ms);
+  if (deadline_ms <= now_ms - lead_ms + MERGE_EARLY_EXPIRY_MS) return DW_OK;
+  return refuse_as_early(v, (struct slice){key, klen}, "would expire at once", lead_ms);
+}
+
+static bool has_passed_early(uint64_t deadline_ms, uint64_t now_ms, uint64_t fastest_ms) {
+  return fastest_ms != UINT64_MAX && fastest_ms > now_ms + MERGE_EARLY_EXPIRY_MS &&
+         deadline_passed(deadline_ms, fastest_ms);
 }
 
 bool ttl_has_passed_elsewhere(struct merge *m, struct write_view *v, uint64_t deadline_ms) {
-  const uint64_t fastest_ms = merge_fastest_ms(m->engine);
-  return fastest_ms != UINT64_MAX && fastest_ms > write_view_now_ms(v) + MERGE_EARLY_EXPIRY_MS &&
-         deadline_passed(deadline_ms, fastest_ms);
+  return has_passed_early(deadline_ms, write_view_now_ms(v), merge_fastest_ms(m->engine));
 }
 
 int ttl_check_change(struct merge *m, struct write_view *v, struct slice key, uint64_t deadline_ms) {
   const uint64_t now_ms = write_view_now_ms(v), fastest_ms = merge_fastest_ms(m->engine);
-  if (!ttl_has_passed_elsewhere(m, v, deadline_ms) || write_view_locking(v)->releases) return DW_OK;
+  if (!has_passed_early(deadline_ms, now_ms, fastest_ms) || write_view_locking(v)->releases) return DW_OK;
   const struct merge_rule rule = merge_rule_of(&m->state, key);
   if (!merge_ttl_ends_early(&m->record, &rule, deadline_ms, m->state.cluster, fastest_ms)) return DW_OK;
   return refuse(key, "would get its TTL", fastest_ms - now_ms, "ahead");

@@ -48,7 +48,8 @@ struct merge_upkeep {
   struct merge_rows pullers;  /* as for merge_announce_support */
   struct merge_rows unlisted; /* from list_lost_write. Each `holder` is the LSN to be confirmed */
   bool aged;                  /* the write must store `absence` */
-  bool announces, stores_time;
+  bool announces, stores_time, stores_lead;
+  uint64_t lead_ms; /* from merge_lead_ms */
   uint64_t loss_ms; /* from recovery_corrected_loss_ms */
 };
 
@@ -184,7 +185,7 @@ static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct 
 }
 
 static bool changes_progress(const struct merge_upkeep *u) {
-  return u->aged || u->announces || u->stores_time || u->loss_ms;
+  return u->aged || u->announces || u->stores_time || u->stores_lead || u->loss_ms;
 }
 
 static bool is_unlinking(const struct merge_upkeep *u) {
@@ -218,6 +219,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK && write_view_epoch(v) != u->epoch) rc = dw_fail(DW_STALE, "this node's role has changed");
   if (rc == DW_OK && u->announces) rc = merge_announce_support(m, &u->pullers);
   if (rc == DW_OK && u->stores_time) rc = merge_store_time(m, ROW_CONFIRMED_TIME, u->now_ms);
+  if (rc == DW_OK && u->stores_lead) rc = merge_store_time(m, ROW_CLOCK_LEAD, u->lead_ms);
   if (rc == DW_OK && u->loss_ms) rc = merge_store_time(m, ROW_LOSS_TIME, u->loss_ms);
   u->next_slots = 0;
   for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && !u->next_slots && take_bytes(&rest, &key);)
@@ -388,6 +390,8 @@ static bool step(dw_engine *e, uint64_t now) {
   if (rc == DW_OK && u->state.any_linked) rc = stability_age(&u->state, &u->absence, wall_ms, &u->aged);
   u->announces = rc == DW_OK && merge_find_support(e, &u->state, &u->pullers);
   u->stores_time = rc == DW_OK && merge_should_store_time(&u->state, u->now_ms);
+  u->lead_ms = merge_lead_ms(e, &u->state, merge_own_ms(e));
+  u->stores_lead = rc == DW_OK && merge_should_store_lead(&u->state, u->lead_ms);
   u->loss_ms = rc == DW_OK ? recovery_corrected_loss_ms(e, &u->state) : 0;
   u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
   const bool idle = rc == DW_OK && !begin_step(u, now);

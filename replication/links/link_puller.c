@@ -283,7 +283,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m, uin
                                         .history = m->history,
                                         .source_lsn = m->position.lsn,
                                         .source_lost_commits = m->flags & LINK_LOST_COMMITS,
-                                        .families = p->summary.families,
+                                        .rules_hash = p->summary.rules_hash,
                                         .held = m->disagreement.size ? &m->position : NULL,
                                         .stores_no_position = m->disagreement.size && !(m->flags & LINK_HAS_POSITION),
                                         .epoch = p->epoch,

@@ -47,7 +47,7 @@ struct link_writer {
   struct merge_filter *snapshot_progress; /* may be NULL */
   struct link_prefixes prefixes;
   struct merge_source source;
-  uint64_t epoch, families;
+  uint64_t epoch, rules_hash;
   bool holds_position, stores_no_position;
   dw_lsn source_lsn, reached_lsn; /* as for link_age_update */
   bool source_lost_commits;       /* as in struct erasure_arrival */
@@ -118,7 +118,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   w->source = o->source;
   w->place.origin = o->source.origin;
   w->place.incarnation = o->source.incarnation;
-  w->families = o->families;
+  w->rules_hash = o->rules_hash;
   w->holds_position = o->held != NULL;
   w->stores_no_position = o->stores_no_position;
   if (o->held) w->place.position = *o->held;
@@ -244,7 +244,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
       (!w->has_begun && stored.sequence != w->first_sequence) || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
   w->has_begun = true;
-  if ((rc = merge_check_source(v, NULL, &w->source)) || (rc = merge_check_families(v, w->families))) return rc;
+  if ((rc = merge_check_source(v, NULL, &w->source)) || (rc = merge_check_rules_hash(v, w->rules_hash))) return rc;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);

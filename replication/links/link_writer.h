@@ -33,7 +33,7 @@ struct link_writer_options {
   dw_bytes history;         /* from its WELCOME */
   dw_lsn source_lsn;        /* likewise: the position of the snapshot, or from which the stream goes on */
   bool source_lost_commits; /* likewise */
-  uint64_t families;        /* of the summary in HELLO */
+  uint64_t rules_hash;      /* of the summary in HELLO */
   const dw_position *held;  /* if the source leaves out some keys, the position to store instead of later ones */
   bool stores_no_position;  /* likewise, if the link began with a snapshot */
   uint64_t epoch;           /* writes fail in any other epoch */

@@ -215,8 +215,8 @@ int recovery_check(const struct merge *m, struct slice key, const char *action) 
   if (s->recovery.is_replaced)
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this restored or replaced cluster cannot %s until it has caught up with the "
-                   "cluster %s, which knew its predecessor. A copy beside the original never does; "
-                   "see `dabbawal merge status`",
+                   "cluster %s, which knew its predecessor. If this cluster is the replacement, run `dabbawal link "
+                   "replace`; see `dabbawal merge status`",
                    action, name.text);
   return dw_fail(
       DW_CONFLICT,

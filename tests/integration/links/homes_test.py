@@ -5,8 +5,8 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from linked import apart, await_replies, await_stop, exchange, link, link_both_ways
-from markers import deliver
+from linked import apart, await_replies, await_stop, await_support, conflicts, exchange, link, link_both_ways, merge_status, set_up
+from markers import deliver, pull
 from nodes import dabbawal
 from processes import await_
 from scenes import play, says
@@ -153,7 +153,92 @@ def a_write_waits_for_the_confirmation_and_force_ends_the_wait(a, b):
     assert a.call("DECRBY", "balance", 100) == -100
 
 
-play(a_longer_prefix_gets_its_home_after_the_payments_of_the_old_one, a_cluster_cannot_take_a_part_of_a_home_on_its_own,
+def link_one_way(source, puller):
+    pull(puller, source)
+    await_("the two to know each other", lambda: puller.name in merge_status(source)["pulling_clusters"] and merge_status(puller)["clusters"])
+
+
+def a_cluster_that_only_pulls_waits_for_its_source(a, b):
+    set_up(a, b)
+    link_one_way(a, b)
+    a.pipeline("SET own:tenant 500", "SET plain 500")
+    deliver(a, b)
+    for key in "own:tenant", "plain":
+        set_rule(b, key, "home:n2")
+        assert_waits(b, key, a)
+        a.call("SET", key, 400)
+        set_rule(a, key, "home:n2")
+        assert pay_when_ready(b, key) == 300
+
+
+def a_source_takes_keys_from_its_puller_only_by_force(a, b):
+    set_up(a, b)
+    link_one_way(a, b)
+    set_rule(a, "next:", "home:n1", "--also", b.resp)
+    assert a.pipeline("INCR next:order", "SET own:tenant 500") == [1, "OK"]
+    set_rule(a, "own:tenant", "home:n2", "--force")
+    set_rule(b, "own:tenant", "home:n2")
+    assert pay_when_ready(b, "own:tenant") == 400
+    dabbawal("merge", "remove", a.resp, "own:tenant")
+    assert_waits(a, "own:tenant", b)
+    set_rule(a, "own:tenant", "home:n1", "--force")
+    assert a.call("DECRBY", "own:tenant", 100) == 400
+
+
+def a_hub_cannot_answer_for_the_home_behind_it(a, hub, c):
+    set_up(a, hub, c)
+    link_one_way(a, hub)
+    link_one_way(hub, c)
+    await_("c to know a", lambda: merge_status(c)["clusters"] == 2)
+    for prefix in "own:t", "own:tenant", "next:":
+        set_rule(hub, prefix, "home:n3", "--force")
+        set_rule(c, prefix, "home:n3")
+    assert pay_when_ready(c, "next:order") == -100
+    assert_waits(c, "own:tenant", a)
+
+
+def link_a_part(a, b, rules):
+    set_up(a, b, rules=rules)
+    for node, source in (a, b), (b, a):
+        dabbawal("link", "add", node.resp, source.name, source.resp, "--prefix", "own:")
+    await_support(a, b)
+
+
+def take_over(new, old, prefix):
+    """Both pay while they are apart, and the old home writes last."""
+    await_("the old home", lambda: old.ask("SET", "own:tenant", 500) == "OK")
+    await_replies([new], ["GET own:tenant"], ["500"])
+    for node, source in (new, old), (old, new):
+        node.call("DW.LINK", "PAUSE", source.name)
+    set_rule(new, prefix, f"home:{new.name}", "--force")
+    assert new.call("DECRBY", "own:tenant", 400) == 100
+    clock.advance(1)
+    old.call("INCRBY", "own:tenant", 7)
+    for node, source in (new, old), (old, new):
+        node.call("DW.LINK", "RESUME", source.name)
+    await_stop(new, old.name, "differ")
+    set_rule(old, prefix, f"home:{new.name}")
+    await_replies((new, old), ["GET own:tenant"], ["100"])
+    assert conflicts(new)[-1]["value"] == "507"
+
+
+@clock.controlled()
+def a_forced_home_wins_if_links_carry_a_part_of_its_prefix(a, b):
+    link_a_part(a, b, {"own": "home:n1"})
+    take_over(b, a, "own")
+    take_over(a, b, "own")
+
+
+@clock.controlled()
+def a_home_that_cannot_receive_a_forced_move_stops_the_link(a, b):
+    link_a_part(a, b, {"own": "home:n1"})
+    take_over(b, a, "own:")
+
+
+play(a_cluster_that_only_pulls_waits_for_its_source, a_source_takes_keys_from_its_puller_only_by_force,
+     a_hub_cannot_answer_for_the_home_behind_it, a_forced_home_wins_if_links_carry_a_part_of_its_prefix,
+     a_home_that_cannot_receive_a_forced_move_stops_the_link,
+     a_longer_prefix_gets_its_home_after_the_payments_of_the_old_one, a_cluster_cannot_take_a_part_of_a_home_on_its_own,
      two_clusters_that_claim_a_prefix_both_wait, a_new_home_cannot_pass_on_what_it_still_waits_for,
      an_outer_prefix_is_not_passed_on_while_a_part_of_it_waits, a_home_that_waits_does_not_expire_what_the_old_one_has_renewed,
      a_part_that_is_taken_by_force_wins_and_other_parts_go_on_waiting, a_write_waits_for_the_confirmation_and_force_ends_the_wait)

@@ -291,6 +291,32 @@ def a_snapshot_undoes_an_early_expiry(a, b):
     start_again_before_the_clocks_are_measured(a, b, add_link_again)
 
 
+def a_clock_that_no_link_has_confirmed_replaces_no_key(a, b):
+    link(a, b)
+    a.pipeline("RPUSH own:jobs mail", "EXPIRE own:jobs 1800", "SET own:balance 500 EX 1800", "SET note old EX 1800", "SET plain 1",
+               "SET own:deleted 1 EX 1800", "SET own:lock 1 EX 30")
+    with apart(a, b):
+        for _ in range(2):  # the second start follows commits with the wrong time
+            restart_with_clock(a, "+1h")
+            a.call("CONFIG", "SET", "ack-timeout", 60_000)
+            for command in ("RPUSH own:jobs bill", "INCR own:balance", "APPEND note new", f"EXPIREAT plain {int(time.time()) + 1800}"):
+                says(a.ask(*command.split()), "CONFLICT", "no link has confirmed")
+        assert a.pipeline("DEL own:deleted", "INCR own:deleted", "SET own:lock 2 NX", "INCR own:new") == [0, 1, "OK", 1]
+    assert b.pipeline("LRANGE own:jobs 0 -1", "MGET own:balance note plain") == [["mail"], ["500", "old", "1"]]
+
+
+def a_write_after_a_long_stop_waits_until_a_link_confirms_the_clock(a, b):
+    link(a, b)
+    a.call("SET", "own:balance", 500, "EX", 1800)
+    with apart(a, b):
+        for node in b, a:
+            restart_with_clock(node, "+1h")
+        a.call("CONFIG", "SET", "ack-timeout", 60_000)
+        client = a.connect()
+        client.send(("INCR", "own:balance"))
+    assert client.reply() == 1
+
+
 def a_frozen_clock_does_not_undo_an_expiry(a, b, restored):
     link(a, b)
     a.pipeline("HSET cart old 1", "EXPIRE cart 1800")
@@ -343,7 +369,8 @@ def a_frozen_clock_gives_no_linked_key_a_ttl(a, b, restored):
     await_replies([b], ["MGET session plain"], [["1", "1"]])
 
 
-play(a_ttl_change_that_loses_to_a_shorter_one_is_logged, the_last_write_wins_again_once_a_fast_clock_is_gone,
+play(a_clock_that_no_link_has_confirmed_replaces_no_key, a_write_after_a_long_stop_waits_until_a_link_confirms_the_clock,
+     a_ttl_change_that_loses_to_a_shorter_one_is_logged, the_last_write_wins_again_once_a_fast_clock_is_gone,
      a_field_or_score_that_loses_some_steps_logs_only_those,
      a_fast_clock_deletes_no_key_whose_time_has_not_come, a_slow_clock_cannot_end_the_keys_of_others,
      a_delete_reaches_a_key_that_only_a_fast_clock_hides, a_logout_after_the_expiry_wins_over_a_touch,

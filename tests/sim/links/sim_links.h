@@ -201,7 +201,7 @@ struct linked_world {
   unsigned requests_n, home_moves;
   int64_t last_value;
   uint64_t latest_ms, commits;
-  bool linked, removed_link, changed_family, forced_move;
+  bool linked, removed_link, changed_family, split_home, forced_move;
   /* A cluster that only pulls may have sales that were made again. The operator has given them up, or their cluster
    * has unlinked its keys or did not know of the puller. */
   bool sales_were_abandoned;
@@ -252,6 +252,7 @@ bool lives_end_wait_for_puller(struct linked_world *); /* returns true if there 
 void lives_run_twin(struct linked_world *);
 void lives_unlink(struct linked_world *);
 void lives_change_family(struct linked_world *);
+void lives_split_home(struct linked_world *);
 
 /* sim_links_cluster.c */
 void cluster_create(struct cluster *);

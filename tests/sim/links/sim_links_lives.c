@@ -215,7 +215,7 @@ void lives_unlink(struct linked_world *w) {
   w->stats->linked_unlinks++;
 }
 
-/* ---- another family of rules ----------------------------------------------------------------------- */
+/* ---- changes of the rules -------------------------------------------------------------------------- */
 
 static void set_rule_now(struct cluster *c, dw_bytes prefix, const char *rule) {
   struct merge_rule_change change = {.prefix = prefix, .rule = rule};
@@ -254,4 +254,21 @@ void lives_change_family(struct linked_world *w) {
   item->counts = item->resets = true;
   item->touched = item->is_frozen = false;
   work_on(w, i);
+}
+
+/* A longer prefix gets a home of its own, in one cluster after the other. Some links are cut meanwhile. */
+void lives_split_home(struct linked_world *w) {
+  const unsigned i = (unsigned)model_item_of(w, (dw_bytes){"kao0", KEY_BYTES}, (dw_bytes){0});
+  const struct cluster *home = &w->clusters[rng_below(&w->r_fault, CLUSTERS)];
+  const uint64_t first = rng_below(&w->r_fault, CLUSTERS);
+  const char rule[] = {'h', 'o', 'm', 'e', ':', home->name[0], '\0'};
+  if (!(home->writes & 1)) return;
+  come_to_rest(w);
+  w->split_home = true;
+  EACH_LINK(l, w) l->cut_until = rng_percent(&w->r_fault, 50) ? w->now + rng_between(&w->r_fault, 1, 4) * SEC : 0;
+  for (unsigned n = 0; n < CLUSTERS; n++) {
+    struct cluster *c = &w->clusters[(first + n) % CLUSTERS];
+    if (c->groups & 1) set_rule_now(c, (dw_bytes){w->items[i].key, KEY_BYTES}, rule);
+    work_on(w, i);
+  }
 }

@@ -123,7 +123,7 @@ static void fail(struct linked_link *l) {
       strstr(dw_last_error(), "another cluster has the name") || strstr(dw_last_error(), "was restored with");
   const bool is_unlinked = l->from->was_unlinked && strstr(dw_last_error(), "has unlinked");
   links_trace(w, l->to, "link %s: %s", l->name, dw_last_error());
-  if (has_stopped && !links_change_rules(w) && !w->changed_family && !is_unlinked &&
+  if (has_stopped && !links_change_rules(w) && !w->changed_family && !w->split_home && !is_unlinked &&
       !(is_stranger && (l->from == &w->twin || l->from->was_replaced)))
     links_violation(w, l->to, "links keep running", "link %s has stopped: %s", l->name, dw_last_error());
   link_disconnect(l);

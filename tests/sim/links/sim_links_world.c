@@ -296,6 +296,7 @@ uint64_t links_run(uint64_t seed, bool trace, struct sim_stats *stats) {
   if (links_change_lives(w)) links_work(w, 150, true);
   if (w->absence) stay_away(w), links_work(w, 100, true);
   if (links_have_all_types(w) && seed % 5 == 0) lives_change_family(w);
+  if (links_have_all_types(w) && seed % 5 == 1) lives_split_home(w);
   links_heal(w);
   check_end(w);
   links_trace(w, NULL, "all keys are deleted");
