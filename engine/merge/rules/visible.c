@@ -71,22 +71,17 @@ bool merge_has_steps(const struct merge_record *r) {
   return merge_kept_fold(r) != NULL;
 }
 
-/* The terms may leave the range and return to it, so this counts how often their sum wraps in each direction. */
-static bool overflows(const struct merge_record *r, int64_t number) {
-  const struct merge_entry *fold = merge_kept_fold(r);
-  int wraps = 0;
-  for (uint32_t i = 0; i <= r->sums_n; i++) {
-    const int64_t amount = (int64_t)(i < r->sums_n ? sum_amount(&r->sums[i]) : fold ? fold->folded : 0);
-    if (__builtin_add_overflow(number, amount, &number)) wraps += amount < 0 ? -1 : 1;
-  }
-  return wraps != 0;
+/* Steps lead away from 0 only within MERGE_COUNTER_MAX, so a sum that overflows is still far from 0. */
+static bool has_wrapped(int64_t base, int64_t number) {
+  return base > INT64_MAX / 2 ? number < INT64_MIN / 2 : base < INT64_MIN / 2 && number > INT64_MAX / 2;
 }
 
 bool merge_field_ignores_steps(const struct merge_record *r, const struct merge_rule *rule) {
   const struct merge_entry *winner = rule->kind == MERGE_HASH ? merge_winner(r, rule) : NULL;
   int64_t base;
   if (!merge_entry_has_value(winner)) return false;
-  return !winner->vlen || !counter_parse((const char *)winner->value, winner->vlen, &base) || overflows(r, base);
+  return !winner->vlen || !counter_parse((const char *)winner->value, winner->vlen, &base) ||
+         has_wrapped(base, merge_number(r, rule));
 }
 
 static uint64_t visible_deadline(const struct merge_record *r, const struct merge_rule *rule,

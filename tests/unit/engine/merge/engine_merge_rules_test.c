@@ -451,6 +451,12 @@ START_TEST(a_field_does_not_wrap_around) {
   OK(add(A, -sign) | add(C, -2 * sign));
   ALL_SHOW(_i ? "-9223372036854775804" : "9223372036854775804");
 
+  begin(MERGE_HASH); /* only the total of the steps wraps */
+  OK(put(A, limit));
+  OK(add(A, -INT64_MAX * sign));
+  OK(add(A, -5 * sign));
+  ALL_SHOW(_i ? "5" : "-5");
+
   begin(MERGE_HASH); /* only a part of the steps would overflow */
   OK(put(C, limit) | add(A, 5 * sign) | add(B, -8 * sign));
   exchange();
