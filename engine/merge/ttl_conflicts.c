@@ -19,11 +19,15 @@ static bool has_heard_clock(struct write_view *v) {
   return merge_slowest_ms(write_view_engine(v), write_view_now_ms(v)) != 0;
 }
 
-static int refuse_as_early(struct write_view *v, struct slice key, const char *event, uint64_t lead_ms) {
+/* Just after a start, the write waits for the first link to connect. */
+static int refuse_as_early(struct merge *m, struct write_view *v, struct slice key, const char *event,
+                           uint64_t lead_ms) {
   if (has_heard_clock(v)) return refuse(key, event, lead_ms, "behind");
+  if (write_trigger_may_wait(v, LINK_WAIT_NS) && write_view_now_ms(v) < m->epoch_began_ms + LINK_WAIT_NS / 1000000u)
+    return merge_tasks_delay_write(m, v, key);
   return dw_fail(DW_CONFLICT,
                  "nothing was written: the key \"%s\" %s by this cluster's clock, but no link has confirmed that clock "
-                 "since the cluster was down. Try again in %llu seconds, delete the key first, or remove the "
+                 "since this primary began, and it may be %llu seconds ahead. Delete the key first, or remove the "
                  "links to clusters that are gone; see `dabbawal link list`",
                  merge_printable(key).text, event, (unsigned long long)(lead_ms / 1000));
 }
@@ -35,19 +39,15 @@ int ttl_check_new_start(struct merge *m, struct write_view *v, struct slice key,
   if (!deadline_passed(deadline_ms, now_ms) || write_view_locking(v)->releases) return DW_OK;
   const uint64_t lead_ms = merge_lead_ms(m->engine, &m->state, now_ms);
   if (!merge_expires_early(&m->record, deadline_ms, m->state.cluster, now_ms - lead_ms)) return DW_OK;
-  if (!has_heard_clock(v)) {
-    if (merge_rule_family(merge_rule_of(&m->state, key).kind) != MERGE_LWW) return DW_OK;
-    const bool has_just_begun = now_ms < m->epoch_began_ms + LINK_WAIT_NS / 1000000u;
-    if (has_just_begun && write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
-  }
-  return refuse_as_early(v, key, "has expired", lead_ms);
+  if (!has_heard_clock(v) && merge_rule_family(merge_rule_of(&m->state, key).kind) != MERGE_LWW) return DW_OK;
+  return refuse_as_early(m, v, key, "has expired", lead_ms);
 }
 
 int ttl_check_past_deadline(struct write_view *v, const void *key, size_t klen, uint64_t deadline_ms) {
-  const struct merge *m = merge_of(write_view_engine(v));
+  struct merge *m = merge_of(write_view_engine(v));
   const uint64_t now_ms = write_view_now_ms(v), lead_ms = merge_lead_ms(m->engine, &m->state, now_ms);
   if (deadline_ms <= now_ms - lead_ms + MERGE_EARLY_EXPIRY_MS) return DW_OK;
-  return refuse_as_early(v, (struct slice){key, klen}, "would expire at once", lead_ms);
+  return refuse_as_early(m, v, (struct slice){key, klen}, "would expire at once", lead_ms);
 }
 
 static bool has_passed_early(uint64_t deadline_ms, uint64_t now_ms, uint64_t fastest_ms) {

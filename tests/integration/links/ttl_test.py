@@ -307,14 +307,16 @@ def a_clock_that_no_link_has_confirmed_replaces_no_key(a, b):
 
 def a_write_after_a_long_stop_waits_until_a_link_confirms_the_clock(a, b):
     link(a, b)
-    a.call("SET", "own:balance", 500, "EX", 1800)
+    a.pipeline("SET own:balance 500 EX 1800", "SET plain 1")
     with apart(a, b):
         for node in b, a:
             restart_with_clock(node, "+1h")
         a.call("CONFIG", "SET", "ack-timeout", 60_000)
-        client = a.connect()
-        client.send(("INCR", "own:balance"))
-    assert client.reply() == 1
+        clients = a.connect(), a.connect()
+        clients[0].send("INCR own:balance")
+        clients[1].send("MULTI", f"EXPIREAT plain {int(time.time()) + 1800}", "EXEC")
+    assert clients[0].reply() == 1
+    assert [clients[1].reply() for _ in range(3)] == ["OK", "QUEUED", [1]]
 
 
 def a_frozen_clock_does_not_undo_an_expiry(a, b, restored):
