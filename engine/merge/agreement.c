@@ -8,14 +8,20 @@ struct merge_disagreement {
   struct merge_rows rules, other_rules;
 };
 
-/* Two homes agree if one has moved more often, because the link delivers the move. */
+/* A cluster that still waits to become the home can pass the home on only to clusters that have its earlier rule. */
+static bool delivers_move(const struct merge_row *moved, const struct merge_row *other) {
+  if (moved->origin.id == RULE_IS_NARROWED || other->origin.id == RULE_IS_NARROWED) return false;
+  return moved->holder > other->holder && moved->prefix_n == other->prefix_n &&
+         (!moved->origin.cluster || moved->origin.cluster == other->rule.cluster);
+}
+
+/* Two homes agree if the link delivers the move from one to the other. */
 static bool rules_agree(const struct merge_row *a, const struct merge_row *b) {
   if (!a && !b) return true;
   if (!a || !b) return (a ? a : b)->rule.kind == MERGE_LWW;
   if (a->rule.kind != b->rule.kind) return false;
-  const bool is_whole = a->origin.id != RULE_IS_NARROWED && b->origin.id != RULE_IS_NARROWED;
   return a->rule.cluster == b->rule.cluster ||
-         (a->rule.kind == MERGE_HOME && a->holder != b->holder && a->prefix_n == b->prefix_n && is_whole);
+         (a->rule.kind == MERGE_HOME && (delivers_move(a, b) || delivers_move(b, a)));
 }
 
 static int compare_one_way(const char *name, const struct merge_rows *rules, const char *other_name,

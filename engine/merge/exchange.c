@@ -37,9 +37,12 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   int rc = merge_row_encode(&member, &out->progress);
   EACH_ROW(r, &s->settings, ROW_RULE) {
     const bool inside = slice_begins(row_prefix(r), prefix);
-    if (rc == DW_OK && (inside || r == outer)) rc = encode_within(r, prefix, &out->rules);
-    if (rc == DW_OK && inside && r->rule.kind == MERGE_HOME && r->holder && !home_withholds_move(s, r))
-      rc = merge_row_encode(r, &out->progress);
+    if (rc || !(inside || r == outer)) continue;
+    struct merge_row rule = *r;
+    const bool has_moved = inside && r->rule.kind == MERGE_HOME && r->holder;
+    if (has_moved && home_withholds_move(s, r)) rule.origin.cluster = s->cluster;
+    rc = encode_within(&rule, prefix, &out->rules);
+    if (rc == DW_OK && has_moved && !rule.origin.cluster) rc = merge_row_encode(r, &out->progress);
   }
   static const uint8_t sent[] = {ROW_SEEN, ROW_FORGOTTEN, ROW_INCARNATION, ROW_RECEIVED};
   for (size_t i = 0; i < sizeof sent; i++) {
@@ -71,20 +74,22 @@ static int not_ready(dw_engine *e, const struct merge_state *s, struct slice pre
                  merge_printable(prefix).text, *why ? ", and cannot continue: " : "", why);
 }
 
-static uint64_t hash_rules(const struct merge_state *s) {
+static uint64_t hash_rules(const struct merge_state *s, struct merge_prefixes p) {
   uint64_t sum = 0;
   EACH_ROW(r, &s->settings, ROW_RULE) {
     const uint64_t row[] = {hash64(r->prefix, r->prefix_n), merge_rule_family(r->rule.kind),
                             r->rule.kind == MERGE_HOME ? r->rule.cluster : 0};
-    sum += hash64(row, sizeof row);
+    for (size_t i = 0; i < p.count; i++)
+      if (prefixes_overlap(slice_of_bytes(p.at[i]), row_prefix(r))) sum += hash64(row, sizeof row);
   }
   return sum;
 }
 
-int merge_check_rules_hash(struct write_view *v, uint64_t rules_hash) {
+int merge_check_rules_hash(struct write_view *v, struct merge_prefixes p, uint64_t rules_hash) {
   struct merge *m;
   const int rc = merge_begin(v, &m);
-  return rc || hash_rules(&m->state) == rules_hash ? rc : dw_fail(DW_STALE, "this cluster's merge rules have changed");
+  if (rc || hash_rules(&m->state, p) == rules_hash) return rc;
+  return dw_fail(DW_STALE, "this cluster's merge rules have changed");
 }
 
 static bool concerns_all_links(const struct merge_row *r) {
@@ -99,7 +104,7 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   put_u64(bytes, origin.cluster);
   put_u64(bytes + 8, origin.id);
   memcpy(out->name, s->name, sizeof out->name);
-  out->rules_hash = hash_rules(s);
+  out->rules_hash = hash_rules(s, p);
   out->origin.len = out->rules.len = out->progress.len = out->skipped.len = out->support.len = 0;
   out->relations = merge_replacements_hash(s);
   out->awaits_others = false;

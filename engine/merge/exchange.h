@@ -216,7 +216,7 @@ int merge_check_unlinking(const char *function, const dw_engine *, const struct 
 int merge_decide_unlink(void *merge_unlinking, struct write_view *, dw_batch *out);
 int merge_decide_relink(void *merge_unlinking, struct write_view *, dw_batch *out);
 /* Returns DW_STALE unless this cluster still has the `rules_hash` of the summary that the source has compared. */
-int merge_check_rules_hash(struct write_view *, uint64_t rules_hash);
+int merge_check_rules_hash(struct write_view *, struct merge_prefixes, uint64_t rules_hash);
 /* Sees the merge's `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It
  * returns DW_NOT_FOUND to discard the record. */
 struct merge;

@@ -84,9 +84,11 @@ uint64_t home_most_moves(const struct merge_state *s) {
   return moves;
 }
 
-/* The earlier home may have written under a rule that this cluster has removed, or whose moves it never received. */
-void home_outrank_others(const struct merge_state *s, struct merge_row *rule) {
-  if (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) rule->holder = home_most_moves(s) + 1;
+/* The count follows the time, so that the later of two forced moves wins even if neither cluster has heard of the
+ * other's. */
+void home_outrank_others(const struct merge_state *s, struct write_view *v, struct merge_row *rule) {
+  if (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule)))
+    rule->holder = greatest(home_most_moves(s) + 1, merge_write_ms(v));
 }
 
 bool home_withholds_move(const struct merge_state *s, const struct merge_row *rule) {
@@ -98,10 +100,19 @@ bool home_withholds_move(const struct merge_state *s, const struct merge_row *ru
   return false;
 }
 
-/* If a failover lost the change, the old and the new home would both take writes. */
-static int hand_over(struct merge *m, struct write_view *v, struct slice prefix) {
-  const int rc = recovery_check(m, prefix, "move a home without force");
-  return rc ? rc : write_view_require_failover_safety(v);
+/* A source never hears whether its puller has become the home. */
+bool home_is_worth_forcing(const struct merge_state *s, const struct merge_row *rule) {
+  return (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) || home_withholds_move(s, rule);
+}
+
+/* If a failover lost the change, the old and the new home would both take writes. The mark lets a puller show that a
+ * restore has lost it. */
+static int hand_over(struct merge *m, struct write_view *v, dw_batch *out, struct slice prefix, unsigned flags) {
+  int rc = recovery_check(m, prefix, "move a home without force");
+  if (rc == DW_OK) rc = write_view_require_failover_safety(v);
+  if (rc || flags & DW_MERGE_DRY_RUN) return rc;
+  merge_mark(m);
+  return merge_save_mark(m, v, out);
 }
 
 /* ---- the wait of a new home ------------------------------------------------------------------------ */
@@ -137,15 +148,24 @@ uint64_t home_find_awaited(const struct merge_state *s, struct slice key) {
   return 0;
 }
 
-/* Returns true for the present home of the prefix, a direct source of the keys, and a cluster that is still awaited. */
-static bool may_write_as_home(const struct merge_state *s, uint64_t cluster, struct slice prefix, struct slice keys) {
-  const struct merge_rule rule = merge_rule_of(s, prefix);
+/* Returns true if the cluster is a direct source of the keys, or a former home that has not answered since. */
+static bool may_write_as_home(const struct merge_state *s, uint64_t cluster, struct slice keys) {
   for (const struct merge_row *r = s->progress.at; r && r < s->progress.at + s->progress.count; r++) {
     const bool is_source = r->kind == ROW_PULLED && r->holder == s->cluster && r->origin.cluster == cluster;
-    if ((is_source || (r->kind == ROW_NEW_HOME && r->holder == cluster)) && prefixes_overlap(keys, row_prefix(r)))
+    if ((is_source || (r->kind == ROW_FORMER_HOME && r->holder == cluster)) && prefixes_overlap(keys, row_prefix(r)))
       return true;
   }
-  return rule.kind == MERGE_HOME && rule.cluster == cluster;
+  return false;
+}
+
+/* The prefix may get its next home only after further changes. */
+static int note_former_home(struct merge_state *s, struct slice prefix, struct merge_rule after, bool *changed) {
+  const struct merge_rule before = merge_rule_of(s, prefix);
+  struct merge_row row = merge_row_of(ROW_FORMER_HOME, prefix);
+  row.holder = before.cluster;
+  if (before.kind != MERGE_HOME || is_home(s, before) || (after.kind == MERGE_HOME && after.cluster == before.cluster))
+    return DW_OK;
+  return can_confirm(s, row.holder, prefix) ? DW_OK : merge_rows_raise(&s->progress, &row, changed);
 }
 
 /* Adds a row for the clusters that can confirm the change, and one for each other cluster that must be awaited. */
@@ -158,11 +178,14 @@ static int add_waits(struct merge_state *s, const struct merge_row *change) {
     struct merge_row wait = merge_row_of(ROW_NEW_HOME, narrower_prefix(r, prefix));
     wait.origin = change->origin, wait.number = change->number, wait.holder = r->holder;
     const struct slice keys = row_prefix(&wait);
-    if (!has_longer_rule(s, keys, prefix) && !can_confirm(s, r->holder, keys) &&
-        may_write_as_home(s, r->holder, prefix, keys))
+    if (!has_longer_rule(s, keys, prefix) && !can_confirm(s, r->holder, keys) && may_write_as_home(s, r->holder, keys))
       rc = merge_rows_add(&s->progress, &wait);
   }
   return rc;
+}
+
+static bool is_wait(const struct merge_row *r) {
+  return r->kind == ROW_NEW_HOME || r->kind == ROW_FORMER_HOME;
 }
 
 /* A longer prefix with a rule of its own goes on waiting. */
@@ -171,8 +194,7 @@ static int stop_waiting(struct merge *m, dw_batch *out, struct slice prefix) {
   const size_t before = rows->count;
   for (size_t i = before; i-- > 0;) {
     struct merge_row *r = &rows->at[i];
-    if (r->kind == ROW_NEW_HOME && slice_begins(row_prefix(r), prefix) &&
-        !has_longer_rule(&m->state, row_prefix(r), prefix))
+    if (is_wait(r) && slice_begins(row_prefix(r), prefix) && !has_longer_rule(&m->state, row_prefix(r), prefix))
       merge_rows_remove_one(rows, r);
   }
   return rows->count == before ? DW_OK : merge_save_progress(m, out);
@@ -184,17 +206,19 @@ int home_change_rule(struct merge *m, struct write_view *v, dw_batch *out, const
   struct merge_row wait = merge_row_of(ROW_NEW_HOME, slice_of_bytes(change->prefix));
   const struct slice prefix = row_prefix(&wait);
   const bool was_home = is_home(s, merge_rule_of(s, prefix)), is_forced = change->flags & DW_MERGE_FORCE;
+  if (!links_part_of(s, prefix)) return DW_OK;
   if (was_home && !is_forced && after.kind == MERGE_HOME && !is_home(s, after))
-    return links_part_of(s, prefix) ? hand_over(m, v, prefix) : DW_OK;
+    return hand_over(m, v, out, prefix, change->flags);
   if (change->flags & DW_MERGE_DRY_RUN) return DW_OK;
   if (is_forced) return stop_waiting(m, out, prefix);
-  if (!is_home(s, after) || (was_home && !home_find_awaited(s, prefix))) return DW_OK;
+  bool changed = false;
+  m->trigger->loaded = false;
+  int rc = note_former_home(s, prefix, after, &changed);
   const size_t before = s->progress.count;
   wait.origin = m->origin;
   wait.number = write_view_lsn(v);
-  m->trigger->loaded = false;
-  int rc = add_waits(s, &wait);
-  if (rc || s->progress.count == before) return rc;
+  if (rc == DW_OK && is_home(s, after) && (!was_home || home_find_awaited(s, prefix))) rc = add_waits(s, &wait);
+  if (rc || (!changed && s->progress.count == before)) return rc;
   merge_mark(m);
   rc = merge_save_progress(m, out);
   return rc ? rc : merge_save_mark(m, v, out);
@@ -206,8 +230,8 @@ int home_await_others(struct merge *m, struct write_view *v, struct slice key) {
   if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
   return dw_fail(DW_CONFLICT,
                  "nothing was written: this cluster becomes the home of the key once the cluster %s has confirmed the "
-                 "same rule; see `dabbawal link list`. If no link brings its answer, stop its writes and set the rule "
-                 "again with force",
+                 "same rule; see `dabbawal link list`. If no link brings its answer, stop its writes, and forget it or "
+                 "set the rule again with force",
                  merge_cluster_name(&m->state, cluster).text);
 }
 
@@ -215,9 +239,9 @@ void home_end_waits(struct merge *m, struct write_view *v, struct merge_prefixes
   struct merge_rows *rows = &m->state.progress;
   for (size_t i = rows->count; i-- > 0;) {
     struct merge_row *r = &rows->at[i];
-    if (r->kind != ROW_NEW_HOME) continue;
+    if (!is_wait(r)) continue;
     const bool has_answered = r->holder && r->holder == sender && merge_prefixes_match(p, row_prefix(r));
-    if (!has_answered && find_unconfirmed(&m->state, r)) continue;
+    if (!has_answered && (r->kind == ROW_FORMER_HOME || find_unconfirmed(&m->state, r))) continue;
     merge_rows_remove_one(rows, r);
     write_trigger_wake(v);
     *changed = true;

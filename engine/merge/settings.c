@@ -127,8 +127,8 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
   if (old && old->prefix_n != row.prefix_n) old = NULL;
   if (removes(change->rule)) return remove_rule(m, v, out, change, old);
-  const bool ends_wait = change->flags & DW_MERGE_FORCE && old && home_withholds_move(&m->state, old);
-  if (old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster && !ends_wait) return DW_OK;
+  const bool is_same = old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster;
+  if (is_same && !(change->flags & DW_MERGE_FORCE && home_is_worth_forcing(&m->state, old))) return DW_OK;
   EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
   if (!old && rules >= DW_MAX_MERGE_RULES)
     return dw_fail(DW_INVALID, "a cluster can have at most %u merge rules", DW_MAX_MERGE_RULES);
@@ -139,8 +139,8 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = home_check_reservations(m, v, row_prefix(&row), row.rule);
   if (rc == DW_OK && row.rule.kind == MERGE_ZSET) rc = allow_zset(m, v, out, change);
   if (rc == DW_OK) rc = home_change_rule(m, v, out, change, row.rule);
-  if (change->flags & DW_MERGE_FORCE) home_outrank_others(&m->state, &row);
-  row.number = old ? old->number + 1 : 1;
+  if (change->flags & DW_MERGE_FORCE) home_outrank_others(&m->state, v, &row);
+  row.number = old ? old->number + !is_same : 1;
   return rc || change->flags & DW_MERGE_DRY_RUN ? rc : replace_row(m, v, out, old, &row);
 }
 

@@ -53,9 +53,10 @@ enum merge_row_kind {
   /* This cluster has made itself the home of `prefix` at the LSN `number` of `origin`. It waits for `holder`, or for
    * all clusters that can confirm if that is 0 (homes.c). */
   ROW_NEW_HOME = 'H',
-  ROW_MOST_MOVES = 'M', /* `number` is the highest home_most_moves that another cluster has reported */
-  ROW_CLOCK_LEAD = 'A', /* `number` is the merge_lead_ms that was stored last */
-  ROW_LEFT = 'g',       /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
+  ROW_FORMER_HOME = 'F', /* this cluster has taken `prefix` from the home `holder`, which cannot confirm that */
+  ROW_MOST_MOVES = 'M',  /* `number` is the highest home_most_moves that another cluster has reported */
+  ROW_CLOCK_LEAD = 'A',  /* `number` is the merge_lead_ms that was stored last */
+  ROW_LEFT = 'g',        /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */
@@ -63,8 +64,8 @@ enum merge_row_kind {
 
 /* As the holder of a ROW_SEEN: the origin is retired. It has ended, and all clusters have all of its writes. */
 #define EVERY_CLUSTER 1u
-/* As the `origin.id` of a summary's ROW_RULE: the link carries only a part of its prefix, so it cannot move the home.
- */
+/* In the rules of a summary, a ROW_RULE has this `origin.id` if the link carries only a part of its prefix. Its
+ * `origin.cluster` is the sender if home_withholds_move. The link cannot deliver a move in either case. */
 #define RULE_IS_NARROWED 1u
 
 struct merge_row {
@@ -444,10 +445,11 @@ int merge_learn_left(struct merge_state *, const struct merge_row *, bool *chang
 
 /* ---- homes.c --------------------------------------------------------------------------------------- */
 
-/* These return an error if the prefix must not get the rule without force. The third is for a `home` rule that replaces
- * another one, and counts the move in it. */
+/* Returns DW_CONFLICT if the rule `after` would take the home away from a counter with an open reservation. */
 int home_check_reservations(struct merge *, struct write_view *, struct slice prefix, struct merge_rule after);
-int home_check_known(const struct merge_state *, const struct merge_row *);
+int home_check_known(const struct merge_state *, const struct merge_row *); /* fails if the rule's home is unknown */
+/* Counts the move in a `home` rule that replaces another one. Returns DW_NOT_HOME if this cluster needs force for it.
+ */
 int home_move(const struct merge_state *, const struct merge_row *old, struct merge_row *, unsigned flags);
 uint64_t home_most_moves(const struct merge_state *); /* of any home that this cluster has heard of */
 /* Call it just before the prefix gets the rule `after`, also if that is an outer prefix's rule. */
@@ -457,8 +459,10 @@ int home_change_rule(struct merge *, struct write_view *, dw_batch *out, const s
 uint64_t home_find_awaited(const struct merge_state *, struct slice key);
 /* Returns true if a move of this ROW_RULE must not be sent yet, because some of its keys wait for such a cluster. */
 bool home_withholds_move(const struct merge_state *, const struct merge_row *);
+/* Returns true if setting this ROW_RULE again with force can have an effect. */
+bool home_is_worth_forcing(const struct merge_state *, const struct merge_row *);
 /* For a forced rule. If it names this cluster as the home, its writes will win over those of all earlier homes. */
-void home_outrank_others(const struct merge_state *, struct merge_row *);
+void home_outrank_others(const struct merge_state *, struct write_view *, struct merge_row *);
 /* For a write to a key whose home is this cluster. Makes it wait for such a cluster, and then returns DW_CONFLICT. */
 int home_await_others(struct merge *, struct write_view *, struct slice key);
 /* Call it after merging another cluster's progress. It sets *changed if the caller must save its own. */

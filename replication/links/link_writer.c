@@ -244,7 +244,8 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
       (!w->has_begun && stored.sequence != w->first_sequence) || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
   w->has_begun = true;
-  if ((rc = merge_check_source(v, NULL, &w->source)) || (rc = merge_check_rules_hash(v, w->rules_hash))) return rc;
+  if ((rc = merge_check_source(v, NULL, &w->source))) return rc;
+  if ((rc = merge_check_rules_hash(v, link_merge_prefixes(&w->prefixes), w->rules_hash))) return rc;
   const struct link_age age = stored.age =
       link_age_update(stored.age, merge_write_ms(v), w->source_lsn, w->reached_lsn);
   write_view_use_prefetched(v, write->prefetched);

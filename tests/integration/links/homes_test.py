@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from linked import apart, await_replies, await_stop, await_support, conflicts, exchange, link, link_both_ways, merge_status, set_up
+from linked import apart, await_replies, await_stop, await_support, back_up, conflicts, exchange, link, link_both_ways, merge_status, set_up
 from markers import deliver, pull
 from nodes import dabbawal
 from processes import await_
@@ -197,6 +197,60 @@ def a_hub_cannot_answer_for_the_home_behind_it(a, hub, c):
     assert_waits(c, "own:tenant", a)
 
 
+def a_former_home_is_awaited_after_its_rule_was_removed(a, b):
+    set_up(a, b)
+    link_one_way(a, b)
+    a.call("SET", "own:tenant", 500)
+    set_rule(a, "own", "home:n2")
+    assert pay_when_ready(b, "own:tenant") == 400
+    dabbawal("merge", "remove", a.resp, "own")
+    set_rule(a, "own", "home:n1")
+    assert_waits(a, "own:tenant", b)
+    set_rule(a, "own", "home:n1", "--force")
+    a.call("SET", "own:tenant", 77)
+    await_replies([b], ["GET own:tenant"], ["77"])
+
+
+def a_cluster_cannot_end_its_wait_by_passing_the_home_on(a, b, c):
+    link(a, b, c)
+    link_both_ways(b, c)
+    a.call("SET", "own:tenant", 500)
+    for other in a, c:
+        exchange(b, other)
+    dabbawal("merge", "remove", b.resp, "own")
+    for home in "home:n2", "home:n3":
+        set_rule(b, "own", home)
+    for other in a, c:
+        await_stop(other, b.name, "has home:n3")
+    says(c.ask("DECRBY", "own:tenant", 100), "NOTHOME")
+    assert a.call("DECRBY", "own:tenant", 100) == 400
+
+
+def a_restored_source_waits_if_it_has_lost_a_move(a, b):
+    set_up(a, b)
+    link_one_way(a, b)
+    a.call("SET", "own:tenant", 500)
+    restore = back_up(a)
+    set_rule(a, "own", "home:n2")
+    assert pay_when_ready(b, "own:tenant") == 400
+    restore().await_log(f"the cluster {b.name} has pulled writes that this cluster has lost")
+    says(a.ask("DECRBY", "own:tenant", 100), "which only pulls")
+
+
+@clock.controlled()
+def the_later_of_two_forced_moves_wins(a, b):
+    set_up(a, b, rules={"own": "home:n1", "next:": "home:n1"})
+    link_one_way(a, b)
+    for prefix in "next:", "own":
+        set_rule(b, prefix, "home:n2", "--force")
+    b.call("SET", "own:tenant", 1)
+    clock.advance(1)
+    set_rule(a, "own", "home:n1", "--force")
+    a.call("SET", "own:tenant", 2)
+    await_replies([b], ["GET own:tenant"], ["2"])
+    await_("the move", lambda: "NOTHOME" in str(b.ask("SET", "own:other", 1)))
+
+
 def link_a_part(a, b, rules):
     set_up(a, b, rules=rules)
     for node, source in (a, b), (b, a):
@@ -237,7 +291,8 @@ def a_home_that_cannot_receive_a_forced_move_stops_the_link(a, b):
 
 play(a_cluster_that_only_pulls_waits_for_its_source, a_source_takes_keys_from_its_puller_only_by_force,
      a_hub_cannot_answer_for_the_home_behind_it, a_forced_home_wins_if_links_carry_a_part_of_its_prefix,
-     a_home_that_cannot_receive_a_forced_move_stops_the_link,
+     a_home_that_cannot_receive_a_forced_move_stops_the_link, a_former_home_is_awaited_after_its_rule_was_removed,
+     a_cluster_cannot_end_its_wait_by_passing_the_home_on, a_restored_source_waits_if_it_has_lost_a_move, the_later_of_two_forced_moves_wins,
      a_longer_prefix_gets_its_home_after_the_payments_of_the_old_one, a_cluster_cannot_take_a_part_of_a_home_on_its_own,
      two_clusters_that_claim_a_prefix_both_wait, a_new_home_cannot_pass_on_what_it_still_waits_for,
      an_outer_prefix_is_not_passed_on_while_a_part_of_it_waits, a_home_that_waits_does_not_expire_what_the_old_one_has_renewed,
