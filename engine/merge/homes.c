@@ -70,16 +70,46 @@ int home_check_known(const struct merge_state *s, const struct merge_row *row) {
 
 /* ---- moves ----------------------------------------------------------------------------------------- */
 
+static uint64_t ended_moves(const struct merge_state *s, const struct merge_row *rule) {
+  EACH_ROW(r, &s->progress, ROW_ENDED_MOVES) {
+    if (r->holder == hash64(rule->prefix, rule->prefix_n)) return r->number;
+  }
+  return 0;
+}
+
+/* A restored cluster may still have the rule, and must not undo a later one with its moves. */
+static int end_moves(struct merge_state *s, struct slice prefix, bool *changed) {
+  const struct merge_row *rule = merge_rows_match(&s->settings, ROW_RULE, prefix);
+  if (!rule || rule->prefix_n != prefix.n || !rule->holder) return DW_OK;
+  const struct merge_row ended = {
+      .kind = ROW_ENDED_MOVES, .holder = hash64(rule->prefix, rule->prefix_n), .number = rule->holder};
+  return merge_rows_raise(&s->progress, &ended, changed);
+}
+
 int home_move(const struct merge_state *s, const struct merge_row *old, struct merge_row *rule, unsigned flags) {
   if (!merge_rows_match(&s->settings, ROW_LINKED, row_prefix(rule))) return DW_OK;
-  rule->holder = old->holder + 1;
+  rule->holder = greatest(old->holder, ended_moves(s, old)) + 1;
   if (flags & DW_MERGE_FORCE || old->rule.cluster == s->cluster) return DW_OK;
-  return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
+  return dw_fail(DW_NOT_HOME,
+                 "only the current home, the cluster %s, can move this home; if it is lost, use force. If it already "
+                 "has the new rule and no link delivers that, remove the rule here and set it again",
                  old->name);
+}
+
+void home_learn_move(struct merge_state *s, const struct merge_row *home, bool *moved) {
+  struct merge_row *own = merge_rows_match(&s->settings, ROW_RULE, row_prefix(home));
+  if (!own || own->prefix_n != home->prefix_n || own->rule.kind != MERGE_HOME || home->rule.kind != MERGE_HOME ||
+      greatest(own->holder, ended_moves(s, own)) >= home->holder)
+    return;
+  const uint64_t version = greatest(own->number + (own->rule.cluster != home->rule.cluster), home->number);
+  *own = *home;
+  own->number = version;
+  *moved = true;
 }
 
 uint64_t home_most_moves(const struct merge_state *s) {
   uint64_t moves = merge_rows_number(&s->progress, ROW_MOST_MOVES);
+  EACH_ROW(r, &s->progress, ROW_ENDED_MOVES) moves = greatest(moves, r->number);
   EACH_ROW(r, &s->settings, ROW_RULE) moves = greatest(moves, r->holder);
   return moves;
 }
@@ -91,7 +121,8 @@ void home_outrank_others(const struct merge_state *s, struct write_view *v, stru
     rule->holder = greatest(home_most_moves(s) + 1, merge_write_ms(v));
 }
 
-bool home_withholds_move(const struct merge_state *s, const struct merge_row *rule) {
+/* Returns true if the rule's move must not be sent yet, because some of its keys wait for another cluster. */
+static bool withholds_move(const struct merge_state *s, const struct merge_row *rule) {
   EACH_ROW(change, &s->progress, ROW_NEW_HOME) {
     if (!prefixes_overlap(row_prefix(rule), row_prefix(change))) continue;
     const struct slice keys = narrower_prefix(change, row_prefix(rule));
@@ -100,19 +131,25 @@ bool home_withholds_move(const struct merge_state *s, const struct merge_row *ru
   return false;
 }
 
-/* A source never hears whether its puller has become the home. */
-bool home_is_worth_forcing(const struct merge_state *s, const struct merge_row *rule) {
-  return (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) || home_withholds_move(s, rule);
+struct merge_row home_describe_rule(const struct merge_state *s, const struct merge_row *stored) {
+  struct merge_row rule = *stored;
+  const uint64_t ended = rule.rule.kind == MERGE_HOME ? ended_moves(s, stored) : 0;
+  if (ended && ended >= rule.holder)
+    rule.holder = ended, rule.origin.cluster = EVERY_CLUSTER;
+  else if (rule.holder && withholds_move(s, stored))
+    rule.origin.cluster = s->cluster;
+  return rule;
 }
 
-/* If a failover lost the change, the old and the new home would both take writes. The mark lets a puller show that a
- * restore has lost it. */
-static int hand_over(struct merge *m, struct write_view *v, dw_batch *out, struct slice prefix, unsigned flags) {
-  int rc = recovery_check(m, prefix, "move a home without force");
-  if (rc == DW_OK) rc = write_view_require_failover_safety(v);
-  if (rc || flags & DW_MERGE_DRY_RUN) return rc;
-  merge_mark(m);
-  return merge_save_mark(m, v, out);
+/* A source never hears whether its puller has become the home. */
+bool home_is_worth_forcing(const struct merge_state *s, const struct merge_row *rule) {
+  return (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) || withholds_move(s, rule);
+}
+
+/* If a failover lost the change, the old and the new home would both take writes. */
+static int hand_over(struct merge *m, struct write_view *v, struct slice prefix, struct merge_rule after) {
+  const int rc = after.kind == MERGE_HOME ? recovery_check(m, prefix, "move a home without force") : DW_OK;
+  return rc ? rc : write_view_require_failover_safety(v);
 }
 
 /* ---- the wait of a new home ------------------------------------------------------------------------ */
@@ -126,10 +163,11 @@ static bool can_confirm(const struct merge_state *s, uint64_t cluster, struct sl
   return merge_has_pulled(s, cluster, keys);
 }
 
-static uint64_t find_unconfirmed(const struct merge_state *s, const struct merge_row *wait) {
+/* The prefix may be longer than the row's, because the links may no longer carry all of its keys. */
+static uint64_t find_unconfirmed(const struct merge_state *s, const struct merge_row *wait, struct slice prefix) {
   for (const struct merge_row *r = s->progress.at; r && r < s->progress.at + s->progress.count; r++) {
-    if (!merge_is_sharer(s, r) || !prefixes_overlap(row_prefix(wait), row_prefix(r))) continue;
-    const struct slice keys = narrower_prefix(r, row_prefix(wait));
+    if (!merge_is_sharer(s, r) || !prefixes_overlap(prefix, row_prefix(r))) continue;
+    const struct slice keys = narrower_prefix(r, prefix);
     if ((wait->holder ? r->holder == wait->holder : can_confirm(s, r->holder, keys)) &&
         merge_rows_seen(&s->progress, r->holder, keys, wait->origin) < wait->number)
       return r->holder;
@@ -142,7 +180,7 @@ uint64_t home_find_awaited(const struct merge_state *s, struct slice key) {
   if (!rule || rule->rule.kind != MERGE_HOME) return 0;
   EACH_ROW(wait, &s->progress, ROW_NEW_HOME) {
     if (!slice_begins(key, row_prefix(wait)) || rule->prefix_n > wait->prefix_n) continue;
-    const uint64_t cluster = find_unconfirmed(s, wait);
+    const uint64_t cluster = find_unconfirmed(s, wait, key);
     if (cluster) return cluster;
   }
   return 0;
@@ -169,18 +207,23 @@ static int note_former_home(struct merge_state *s, struct slice prefix, struct m
 }
 
 /* Adds a row for the clusters that can confirm the change, and one for each other cluster that must be awaited. */
-static int add_waits(struct merge_state *s, const struct merge_row *change) {
-  const struct slice prefix = row_prefix(change);
-  int rc = find_unconfirmed(s, change) ? merge_rows_add(&s->progress, change) : DW_OK;
-  for (size_t i = 0, count = s->progress.count; rc == DW_OK && i < count; i++) {
+static int add_waits(struct merge *m, struct write_view *v, struct slice prefix, bool *changed) {
+  struct merge_state *s = &m->state;
+  const size_t count = s->progress.count;
+  struct merge_row all = merge_row_of(ROW_NEW_HOME, prefix);
+  all.origin = m->origin;
+  all.number = write_view_lsn(v);
+  int rc = find_unconfirmed(s, &all, prefix) ? merge_rows_add(&s->progress, &all) : DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < count; i++) {
     const struct merge_row *r = &s->progress.at[i];
     if (!merge_is_sharer(s, r) || !prefixes_overlap(prefix, row_prefix(r))) continue;
-    struct merge_row wait = merge_row_of(ROW_NEW_HOME, narrower_prefix(r, prefix));
-    wait.origin = change->origin, wait.number = change->number, wait.holder = r->holder;
-    const struct slice keys = row_prefix(&wait);
+    struct merge_row one = merge_row_of(ROW_NEW_HOME, narrower_prefix(r, prefix));
+    one.origin = all.origin, one.number = all.number, one.holder = r->holder;
+    const struct slice keys = row_prefix(&one);
     if (!has_longer_rule(s, keys, prefix) && !can_confirm(s, r->holder, keys) && may_write_as_home(s, r->holder, keys))
-      rc = merge_rows_add(&s->progress, &wait);
+      rc = merge_rows_add(&s->progress, &one);
   }
+  *changed |= s->progress.count != count;
   return rc;
 }
 
@@ -189,36 +232,34 @@ static bool is_wait(const struct merge_row *r) {
 }
 
 /* A longer prefix with a rule of its own goes on waiting. */
-static int stop_waiting(struct merge *m, dw_batch *out, struct slice prefix) {
-  struct merge_rows *rows = &m->state.progress;
-  const size_t before = rows->count;
-  for (size_t i = before; i-- > 0;) {
-    struct merge_row *r = &rows->at[i];
-    if (is_wait(r) && slice_begins(row_prefix(r), prefix) && !has_longer_rule(&m->state, row_prefix(r), prefix))
-      merge_rows_remove_one(rows, r);
+static void stop_waiting(struct merge_state *s, struct slice prefix, bool *changed) {
+  for (size_t i = s->progress.count; i-- > 0;) {
+    struct merge_row *r = &s->progress.at[i];
+    if (!is_wait(r) || !slice_begins(row_prefix(r), prefix) || has_longer_rule(s, row_prefix(r), prefix)) continue;
+    merge_rows_remove_one(&s->progress, r);
+    *changed = true;
   }
-  return rows->count == before ? DW_OK : merge_save_progress(m, out);
 }
 
+/* The mark is what the other clusters confirm. It also lets a puller show that a restore has lost the change. */
 int home_change_rule(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_rule_change *change,
                      struct merge_rule after) {
   struct merge_state *s = &m->state;
-  struct merge_row wait = merge_row_of(ROW_NEW_HOME, slice_of_bytes(change->prefix));
-  const struct slice prefix = row_prefix(&wait);
+  const struct slice prefix = slice_of_bytes(change->prefix);
   const bool was_home = is_home(s, merge_rule_of(s, prefix)), is_forced = change->flags & DW_MERGE_FORCE;
   if (!links_part_of(s, prefix)) return DW_OK;
-  if (was_home && !is_forced && after.kind == MERGE_HOME && !is_home(s, after))
-    return hand_over(m, v, out, prefix, change->flags);
-  if (change->flags & DW_MERGE_DRY_RUN) return DW_OK;
-  if (is_forced) return stop_waiting(m, out, prefix);
-  bool changed = false;
+  bool changed = was_home && !is_home(s, after);
+  int rc = changed && !is_forced ? hand_over(m, v, prefix, after) : DW_OK;
+  if (rc || change->flags & DW_MERGE_DRY_RUN) return rc;
   m->trigger->loaded = false;
-  int rc = note_former_home(s, prefix, after, &changed);
-  const size_t before = s->progress.count;
-  wait.origin = m->origin;
-  wait.number = write_view_lsn(v);
-  if (rc == DW_OK && is_home(s, after) && (!was_home || home_find_awaited(s, prefix))) rc = add_waits(s, &wait);
-  if (rc || (!changed && s->progress.count == before)) return rc;
+  if (after.kind != MERGE_HOME || merge_rule_change_removes(change)) rc = end_moves(s, prefix, &changed);
+  if (is_forced)
+    stop_waiting(s, prefix, &changed);
+  else if (rc == DW_OK)
+    rc = note_former_home(s, prefix, after, &changed);
+  if (rc == DW_OK && !is_forced && is_home(s, after) && (!was_home || home_find_awaited(s, prefix)))
+    rc = add_waits(m, v, prefix, &changed);
+  if (rc || !changed) return rc;
   merge_mark(m);
   rc = merge_save_progress(m, out);
   return rc ? rc : merge_save_mark(m, v, out);
@@ -241,7 +282,7 @@ void home_end_waits(struct merge *m, struct write_view *v, struct merge_prefixes
     struct merge_row *r = &rows->at[i];
     if (!is_wait(r)) continue;
     const bool has_answered = r->holder && r->holder == sender && merge_prefixes_match(p, row_prefix(r));
-    if (!has_answered && (r->kind == ROW_FORMER_HOME || find_unconfirmed(&m->state, r))) continue;
+    if (!has_answered && (r->kind == ROW_FORMER_HOME || find_unconfirmed(&m->state, r, row_prefix(r)))) continue;
     merge_rows_remove_one(rows, r);
     write_trigger_wake(v);
     *changed = true;

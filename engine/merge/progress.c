@@ -101,17 +101,6 @@ static int learn_seen(struct merge *m, struct write_view *v, const struct merge_
   return merge_rows_raise(&s->progress, &seen, changed);
 }
 
-static void learn_home(struct merge_state *s, const struct merge_row *home, bool *moved) {
-  struct merge_row *own = merge_rows_match(&s->settings, ROW_RULE, row_prefix(home));
-  if (!own || own->prefix_n != home->prefix_n || own->rule.kind != MERGE_HOME || home->rule.kind != MERGE_HOME ||
-      own->holder >= home->holder)
-    return;
-  const uint64_t version = greatest(own->number + (own->rule.cluster != home->rule.cluster), home->number);
-  *own = *home;
-  own->number = version;
-  *moved = true;
-}
-
 int merge_incoming_origin(struct write_view *v, dw_batch *out, struct merge_prefixes p,
                           struct merge_origin_bytes origin, dw_lsn lsn) {
   struct merge *m;
@@ -202,7 +191,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
     const struct merge_row *r = &rows.at[i];
     if (r->kind == ROW_NAME) rc = learn_name(m, *r, merge_write_ms(v), &changed);
-    if (r->kind == ROW_DROPPED_TIME || r->kind == ROW_MOST_MOVES ||
+    if (r->kind == ROW_DROPPED_TIME || r->kind == ROW_MOST_MOVES || r->kind == ROW_ENDED_MOVES ||
         (r->kind == ROW_UPGRADED && r->holder != m->state.cluster))
       rc = merge_rows_raise(&m->state.progress, r, &changed);
     if (r->kind == ROW_LEFT) rc = merge_learn_left(&m->state, r, &changed);
@@ -214,7 +203,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
     if (r->kind == ROW_SEEN && !merge_agreed_heir(&m->state, r->holder, row_prefix(r)))
       rc = learn_seen(m, v, &rows, *r, sender, &changed);
     if (r->kind == ROW_FORGOTTEN) rc = merge_learn_forgotten(m, v, r, &changed);
-    if (r->kind == ROW_RULE) learn_home(&m->state, r, &moved);
+    if (r->kind == ROW_RULE) home_learn_move(&m->state, r, &moved);
   }
   if (rc == DW_OK) remove_confirmed_receipts(&m->state, &changed);
   if (rc == DW_OK) rc = recovery_notice_progress(m, &rows, sender, &changed);

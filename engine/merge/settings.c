@@ -92,10 +92,6 @@ int dw_merge_relink(dw_engine *e, const void *prefix, size_t prefix_len, unsigne
 
 /* ---- rules ----------------------------------------------------------------------------------------- */
 
-static bool removes(const char *rule) {
-  return strcmp(rule, "none") == 0;
-}
-
 static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, struct merge_rule_change *change,
                        struct merge_row *old) {
   const struct slice prefix = slice_of_bytes(change->prefix);
@@ -122,11 +118,11 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   struct merge_row row = merge_row_of(ROW_RULE, slice_of_bytes(change->prefix));
   struct merge *m;
   size_t rules = 0;
-  int rc = removes(change->rule) ? DW_OK : merge_rule_parse(change->rule, &row);
+  int rc = merge_rule_change_removes(change) ? DW_OK : merge_rule_parse(change->rule, &row);
   if (rc || (rc = merge_begin(v, &m))) return rc;
   struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
   if (old && old->prefix_n != row.prefix_n) old = NULL;
-  if (removes(change->rule)) return remove_rule(m, v, out, change, old);
+  if (merge_rule_change_removes(change)) return remove_rule(m, v, out, change, old);
   const bool is_same = old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster;
   if (is_same && !(change->flags & DW_MERGE_FORCE && home_is_worth_forcing(&m->state, old))) return DW_OK;
   EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
@@ -160,7 +156,7 @@ int dw_merge_set_rule(dw_engine *e, const void *prefix, size_t prefix_len, const
   if (flags & ~(unsigned)(DW_MERGE_FORCE | DW_MERGE_DRY_RUN))
     return dw_fail(DW_INVALID, "dw_merge_set_rule: unknown flags");
   struct merge_rule_change change = {.prefix = {prefix, prefix_len}, .rule = rule, .flags = flags};
-  int rc = removes(rule) ? DW_OK : merge_rule_parse(rule, &row);
+  int rc = merge_rule_change_removes(&change) ? DW_OK : merge_rule_parse(rule, &row);
   if (rc == DW_OK) rc = write_rule(e, &change);
   for (unsigned scans = 0; change.needs_scan && scans < MAX_SCANS; scans++)
     if ((rc = merge_scan_for_rule(e, &change)) == DW_OK) rc = write_rule(e, &change);

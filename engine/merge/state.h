@@ -54,6 +54,7 @@ enum merge_row_kind {
    * all clusters that can confirm if that is 0 (homes.c). */
   ROW_NEW_HOME = 'H',
   ROW_FORMER_HOME = 'F', /* this cluster has taken `prefix` from the home `holder`, which cannot confirm that */
+  ROW_ENDED_MOVES = 'E', /* a `home` rule has ended after `number` moves. `holder` is the hash of its prefix */
   ROW_MOST_MOVES = 'M',  /* `number` is the highest home_most_moves that another cluster has reported */
   ROW_CLOCK_LEAD = 'A',  /* `number` is the merge_lead_ms that was stored last */
   ROW_LEFT = 'g',        /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
@@ -64,8 +65,7 @@ enum merge_row_kind {
 
 /* As the holder of a ROW_SEEN: the origin is retired. It has ended, and all clusters have all of its writes. */
 #define EVERY_CLUSTER 1u
-/* In the rules of a summary, a ROW_RULE has this `origin.id` if the link carries only a part of its prefix. Its
- * `origin.cluster` is the sender if home_withholds_move. The link cannot deliver a move in either case. */
+/* As the `origin.id` of a summary's ROW_RULE: the link carries only a part of its prefix, and delivers no move. */
 #define RULE_IS_NARROWED 1u
 
 struct merge_row {
@@ -457,8 +457,10 @@ int home_change_rule(struct merge *, struct write_view *, dw_batch *out, const s
                      struct merge_rule after);
 /* Returns a cluster that must confirm a new rule before this one acts as the key's home, or 0. */
 uint64_t home_find_awaited(const struct merge_state *, struct slice key);
-/* Returns true if a move of this ROW_RULE must not be sent yet, because some of its keys wait for such a cluster. */
-bool home_withholds_move(const struct merge_state *, const struct merge_row *);
+/* Returns the ROW_RULE for a summary. Its move may be sent only if `origin.cluster` is 0. That is this cluster while
+ * the keys wait for a confirmation, and EVERY_CLUSTER if `holder` only counts the moves of an earlier rule. */
+struct merge_row home_describe_rule(const struct merge_state *, const struct merge_row *);
+void home_learn_move(struct merge_state *, const struct merge_row *, bool *moved); /* from another cluster's progress */
 /* Returns true if setting this ROW_RULE again with force can have an effect. */
 bool home_is_worth_forcing(const struct merge_state *, const struct merge_row *);
 /* For a forced rule. If it names this cluster as the home, its writes will win over those of all earlier homes. */
@@ -470,6 +472,9 @@ void home_end_waits(struct merge *, struct write_view *, struct merge_prefixes, 
 
 /* ---- rule_check.c ---------------------------------------------------------------------------------- */
 
+static inline bool merge_rule_change_removes(const struct merge_rule_change *change) {
+  return strcmp(change->rule, "none") == 0;
+}
 /* Continues merge_scan_for_rule in a decide function. */
 int merge_check_since_scan(struct merge *, struct write_view *, struct merge_rule_change *);
 

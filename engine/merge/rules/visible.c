@@ -71,9 +71,10 @@ bool merge_has_steps(const struct merge_record *r) {
   return merge_kept_fold(r) != NULL;
 }
 
-/* Steps lead away from 0 only within MERGE_COUNTER_MAX, so a sum that overflows is still far from 0. */
+/* The total of the steps can wrap too, if they lead from a large base to a number near 0. That is no overflow. */
 static bool has_wrapped(int64_t base, int64_t number) {
-  return base > INT64_MAX / 2 ? number < INT64_MIN / 2 : base < INT64_MIN / 2 && number > INT64_MAX / 2;
+  const int64_t steps = (int64_t)((uint64_t)number - (uint64_t)base);
+  return (number > INT64_MAX / 2 || number < INT64_MIN / 2) && __builtin_add_overflow(base, steps, &number);
 }
 
 bool merge_field_ignores_steps(const struct merge_record *r, const struct merge_rule *rule) {

@@ -251,6 +251,48 @@ def the_later_of_two_forced_moves_wins(a, b):
     await_("the move", lambda: "NOTHOME" in str(b.ask("SET", "own:other", 1)))
 
 
+def a_restore_does_not_bring_back_the_move_of_an_earlier_rule(a, b, c):
+    link(b, a, c)
+    a.call("SET", "own:tenant", 500)
+    set_rule(a, "own", "home:n2")
+    assert pay_when_ready(b, "own:tenant") == 400
+    await_("the move", lambda: "home:n2" in dabbawal("merge", "list", c.resp))
+    restore = back_up(c)
+    for rule in "lww", "home:n1":
+        set_rule(a, "own", rule, "--also", b.resp, "--also", c.resp)
+    assert pay_when_ready(a, "own:tenant") == 300
+    restore()
+    await_stop(b, c.name, "differ")
+    says(b.ask("DECRBY", "own:tenant", 100), "NOTHOME")
+    says(dabbawal("merge", "set", c.resp, "own", "home:n1", code=1), "remove the rule here")
+    dabbawal("merge", "remove", c.resp, "own")
+    set_rule(c, "own", "home:n1")
+    set_rule(a, "own", "home:n3")
+    assert pay_when_ready(c, "own:tenant") == 200
+
+
+def a_home_gives_up_its_rule_only_if_no_failover_can_lose_that(a, b, follower):
+    link(a, b)
+    follower.start("--primary", a.peer).await_lsn("applied_lsn", a.set("copied", 1))
+    follower.stop()
+    a.await_followers(0)
+    for words in ("SET", "own", "lww"), ("REMOVE", "own"):
+        says(a.ask("DW.MERGE", *words), "NOREPLICAS")
+    set_rule(a, "own", "lww", "--force")
+
+
+def a_new_home_waits_only_for_the_keys_that_no_link_carries_any_more(a, b):
+    link(a, b)
+    a.call("SET", "own:tenant", 500)
+    exchange(a, b)
+    for node, source in (a, b), (b, a):
+        dabbawal("link", "remove", node.resp, source.name)
+        dabbawal("link", "add", node.resp, source.name, source.resp, "--prefix", "own:t")
+    set_rule(a, "own:", "home:n2", "--also", b.resp)
+    assert pay_when_ready(b, "own:tenant") == 400
+    assert_waits(b, "own:other", a)
+
+
 def link_a_part(a, b, rules):
     set_up(a, b, rules=rules)
     for node, source in (a, b), (b, a):
@@ -289,7 +331,9 @@ def a_home_that_cannot_receive_a_forced_move_stops_the_link(a, b):
     take_over(b, a, "own:")
 
 
-play(a_cluster_that_only_pulls_waits_for_its_source, a_source_takes_keys_from_its_puller_only_by_force,
+play(a_restore_does_not_bring_back_the_move_of_an_earlier_rule, a_home_gives_up_its_rule_only_if_no_failover_can_lose_that,
+     a_new_home_waits_only_for_the_keys_that_no_link_carries_any_more,
+     a_cluster_that_only_pulls_waits_for_its_source, a_source_takes_keys_from_its_puller_only_by_force,
      a_hub_cannot_answer_for_the_home_behind_it, a_forced_home_wins_if_links_carry_a_part_of_its_prefix,
      a_home_that_cannot_receive_a_forced_move_stops_the_link, a_former_home_is_awaited_after_its_rule_was_removed,
      a_cluster_cannot_end_its_wait_by_passing_the_home_on, a_restored_source_waits_if_it_has_lost_a_move, the_later_of_two_forced_moves_wins,

@@ -451,6 +451,12 @@ START_TEST(a_field_does_not_wrap_around) {
   OK(add(A, -sign) | add(C, -2 * sign));
   ALL_SHOW(_i ? "-9223372036854775804" : "9223372036854775804");
 
+  begin(MERGE_HASH); /* the steps are large, and the base is small */
+  OK(put(A, limit));
+  exchange();
+  OK(add(B, -INT64_MAX * sign) | put(A, _i ? "100" : "-100"));
+  ALL_SHOW(_i ? "100" : "-100");
+
   begin(MERGE_HASH); /* only the total of the steps wraps */
   OK(put(A, limit));
   OK(add(A, -INT64_MAX * sign));
