@@ -392,11 +392,13 @@ __attribute__((format(printf, 3, 4))) static int change(const struct region *r, 
   return DW_OK;
 }
 
-/* A home that has moved since a backup is left to the links. They deliver the move after the old home's writes. */
+/* A home that has moved since a backup is left to the links. They deliver the move after the old home's writes.
+ * Force would make the new cluster's own home outrank a move that the listed clusters have not received yet. */
 static int set_rule(const char *prefix, const char *text) {
   const struct region *n = job.fresh;
   const bool is_home = begins(text, "home:");
-  const char *own = rule_of(n, prefix, true), *force = is_home || same(text, "none") ? "FORCE" : NULL;
+  const bool needs_force = is_home ? !same(text + strlen("home:"), job.name) : same(text, "none");
+  const char *own = rule_of(n, prefix, true), *force = needs_force ? "FORCE" : NULL;
   if (own && (same(own, text) || (is_home && n->is_linked && begins(own, "home:")))) return DW_OK;
   if (own && !job.replaces)
     return REFUSE("%s has the rule %s for the prefix \"%s\", but the others have %s; remove it", n->nodes, own, prefix,

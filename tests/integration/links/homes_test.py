@@ -266,7 +266,7 @@ def a_restore_does_not_bring_back_the_move_of_an_earlier_rule(a, b, c):
     says(b.ask("DECRBY", "own:tenant", 100), "NOTHOME")
     says(dabbawal("merge", "set", c.resp, "own", "home:n1", code=1), "remove the rule here")
     dabbawal("merge", "remove", c.resp, "own")
-    set_rule(c, "own", "home:n1")
+    dabbawal("link", "replace", c.resp, c.name, a.resp, b.resp, "--force")
     set_rule(a, "own", "home:n3")
     assert pay_when_ready(c, "own:tenant") == 200
 
