@@ -8,7 +8,8 @@ struct merge_disagreement {
   struct merge_rows rules, other_rules;
 };
 
-/* A cluster that still waits to become the home can pass the home on only to clusters that have its earlier rule. */
+/* A cluster that still waits to become the home can pass the home on only to clusters that have its earlier rule.
+ * A rule with RULE_HAS_NOT_MOVED passes it to none. */
 static bool delivers_move(const struct merge_row *moved, const struct merge_row *other) {
   if (moved->origin.id == RULE_IS_NARROWED || other->origin.id == RULE_IS_NARROWED) return false;
   return moved->holder > other->holder && moved->prefix_n == other->prefix_n &&

@@ -38,9 +38,11 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   EACH_ROW(r, &s->settings, ROW_RULE) {
     const bool inside = slice_begins(row_prefix(r), prefix);
     if (rc || !(inside || r == outer)) continue;
-    const struct merge_row rule = inside ? home_describe_rule(s, r) : *r;
+    struct merge_row rule = *r;
+    const bool is_withheld = inside && r->holder && !r->origin.cluster && home_withholds_move(s, r);
+    if (is_withheld) rule.origin.cluster = s->cluster;
     rc = encode_within(&rule, prefix, &out->rules);
-    if (rc == DW_OK && inside && rule.holder && !rule.origin.cluster) rc = merge_row_encode(r, &out->progress);
+    if (rc == DW_OK && inside && r->holder && !is_withheld) rc = merge_row_encode(r, &out->progress);
   }
   static const uint8_t sent[] = {ROW_SEEN, ROW_FORGOTTEN, ROW_INCARNATION, ROW_RECEIVED};
   for (size_t i = 0; i < sizeof sent; i++) {
@@ -92,7 +94,7 @@ int merge_check_rules_hash(struct write_view *v, struct merge_prefixes p, uint64
 
 static bool concerns_all_links(const struct merge_row *r) {
   return r->kind == ROW_NAME || r->kind == ROW_DROPPED || r->kind == ROW_DROPPED_TIME || r->kind == ROW_UPGRADED ||
-         r->kind == ROW_LEFT || r->kind == ROW_ENDED_MOVES;
+         r->kind == ROW_LEFT;
 }
 
 static int summarize(dw_engine *e, const struct merge_state *s, struct merge_prefixes p, struct merge_summary *out) {

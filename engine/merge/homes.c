@@ -70,25 +70,39 @@ int home_check_known(const struct merge_state *s, const struct merge_row *row) {
 
 /* ---- moves ----------------------------------------------------------------------------------------- */
 
-static uint64_t ended_moves(const struct merge_state *s, const struct merge_row *rule) {
-  EACH_ROW(r, &s->progress, ROW_ENDED_MOVES) {
-    if (r->holder == hash64(rule->prefix, rule->prefix_n)) return r->number;
+static bool is_pulled(const struct merge_state *s, struct slice prefix) {
+  EACH_ROW(r, &s->progress, ROW_PULLER) {
+    if (merge_is_sharer(s, r) && prefixes_overlap(prefix, row_prefix(r))) return true;
   }
-  return 0;
+  return false;
 }
 
-/* A restored cluster may still have the rule, and must not undo a later one with its moves. */
-static int end_moves(struct merge_state *s, struct slice prefix, bool *changed) {
+/* Keeps the count of a rule that ends. A source would never learn a count that only its puller has. */
+static int keep_count(struct merge_state *s, struct slice prefix, bool *changed) {
   const struct merge_row *rule = merge_rows_match(&s->settings, ROW_RULE, prefix);
-  if (!rule || rule->prefix_n != prefix.n || !rule->holder) return DW_OK;
-  const struct merge_row ended = {
-      .kind = ROW_ENDED_MOVES, .holder = hash64(rule->prefix, rule->prefix_n), .number = rule->holder};
-  return merge_rows_raise(&s->progress, &ended, changed);
+  if (!rule || rule->prefix_n != prefix.n || !rule->holder || !is_pulled(s, prefix)) return DW_OK;
+  struct merge_row ended = *rule, *first = NULL;
+  size_t count = 0;
+  EACH_ROW(r, &s->progress, ROW_ENDED_HOME) first = count++ ? first : r;
+  if (first && count >= DW_MAX_MERGE_RULES) merge_rows_remove_one(&s->progress, first);
+  ended.kind = ROW_ENDED_HOME;
+  *changed = true;
+  return merge_rows_add(&s->progress, &ended);
+}
+
+/* A restored cluster may still have the prefix's earlier rule, and must not undo the new one with its moves. */
+static void continue_count(struct merge_state *s, struct merge_row *rule, bool *changed) {
+  struct merge_row *ended = merge_rows_match(&s->progress, ROW_ENDED_HOME, row_prefix(rule));
+  if (!ended || ended->prefix_n != rule->prefix_n) return;
+  rule->holder = greatest(rule->holder, ended->holder);
+  rule->origin.cluster = ended->rule.cluster == rule->rule.cluster ? ended->origin.cluster : RULE_HAS_NOT_MOVED;
+  merge_rows_remove_one(&s->progress, ended);
+  *changed = true;
 }
 
 int home_move(const struct merge_state *s, const struct merge_row *old, struct merge_row *rule, unsigned flags) {
   if (!merge_rows_match(&s->settings, ROW_LINKED, row_prefix(rule))) return DW_OK;
-  rule->holder = greatest(old->holder, ended_moves(s, old)) + 1;
+  rule->holder = old->holder + 1;
   if (flags & DW_MERGE_FORCE || old->rule.cluster == s->cluster) return DW_OK;
   return dw_fail(DW_NOT_HOME,
                  "only the current home, the cluster %s, can move this home; if it is lost, use force. If it already "
@@ -99,7 +113,7 @@ int home_move(const struct merge_state *s, const struct merge_row *old, struct m
 void home_learn_move(struct merge_state *s, const struct merge_row *home, bool *moved) {
   struct merge_row *own = merge_rows_match(&s->settings, ROW_RULE, row_prefix(home));
   if (!own || own->prefix_n != home->prefix_n || own->rule.kind != MERGE_HOME || home->rule.kind != MERGE_HOME ||
-      greatest(own->holder, ended_moves(s, own)) >= home->holder)
+      own->holder >= home->holder)
     return;
   const uint64_t version = greatest(own->number + (own->rule.cluster != home->rule.cluster), home->number);
   *own = *home;
@@ -109,20 +123,18 @@ void home_learn_move(struct merge_state *s, const struct merge_row *home, bool *
 
 uint64_t home_most_moves(const struct merge_state *s) {
   uint64_t moves = merge_rows_number(&s->progress, ROW_MOST_MOVES);
-  EACH_ROW(r, &s->progress, ROW_ENDED_MOVES) moves = greatest(moves, r->number);
   EACH_ROW(r, &s->settings, ROW_RULE) moves = greatest(moves, r->holder);
   return moves;
 }
 
 /* The count follows the time, so that the later of two forced moves wins even if neither cluster has heard of the
  * other's. */
-void home_outrank_others(const struct merge_state *s, struct write_view *v, struct merge_row *rule) {
-  if (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule)))
-    rule->holder = greatest(home_most_moves(s) + 1, merge_write_ms(v));
+static void outrank_others(const struct merge_state *s, struct write_view *v, struct merge_row *rule) {
+  rule->holder = greatest(greatest(rule->holder, home_most_moves(s)) + 1, merge_write_ms(v));
+  rule->origin.cluster = 0;
 }
 
-/* Returns true if the rule's move must not be sent yet, because some of its keys wait for another cluster. */
-static bool withholds_move(const struct merge_state *s, const struct merge_row *rule) {
+bool home_withholds_move(const struct merge_state *s, const struct merge_row *rule) {
   EACH_ROW(change, &s->progress, ROW_NEW_HOME) {
     if (!prefixes_overlap(row_prefix(rule), row_prefix(change))) continue;
     const struct slice keys = narrower_prefix(change, row_prefix(rule));
@@ -131,19 +143,9 @@ static bool withholds_move(const struct merge_state *s, const struct merge_row *
   return false;
 }
 
-struct merge_row home_describe_rule(const struct merge_state *s, const struct merge_row *stored) {
-  struct merge_row rule = *stored;
-  const uint64_t ended = rule.rule.kind == MERGE_HOME ? ended_moves(s, stored) : 0;
-  if (ended && ended >= rule.holder)
-    rule.holder = ended, rule.origin.cluster = EVERY_CLUSTER;
-  else if (rule.holder && withholds_move(s, stored))
-    rule.origin.cluster = s->cluster;
-  return rule;
-}
-
 /* A source never hears whether its puller has become the home. */
 bool home_is_worth_forcing(const struct merge_state *s, const struct merge_row *rule) {
-  return (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) || withholds_move(s, rule);
+  return (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) || home_withholds_move(s, rule);
 }
 
 /* If a failover lost the change, the old and the new home would both take writes. */
@@ -243,22 +245,28 @@ static void stop_waiting(struct merge_state *s, struct slice prefix, bool *chang
 
 /* The mark is what the other clusters confirm. It also lets a puller show that a restore has lost the change. */
 int home_change_rule(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_rule_change *change,
-                     struct merge_rule after) {
+                     struct merge_row *rule) {
   struct merge_state *s = &m->state;
   const struct slice prefix = slice_of_bytes(change->prefix);
+  const struct merge_rule after = rule ? rule->rule : merge_outer_rule(s, prefix);
   const bool was_home = is_home(s, merge_rule_of(s, prefix)), is_forced = change->flags & DW_MERGE_FORCE;
   if (!links_part_of(s, prefix)) return DW_OK;
   bool changed = was_home && !is_home(s, after);
   int rc = changed && !is_forced ? hand_over(m, v, prefix, after) : DW_OK;
   if (rc || change->flags & DW_MERGE_DRY_RUN) return rc;
   m->trigger->loaded = false;
-  if (after.kind != MERGE_HOME || merge_rule_change_removes(change)) rc = end_moves(s, prefix, &changed);
-  if (is_forced)
+  if (rule && after.kind == MERGE_HOME)
+    continue_count(s, rule, &changed);
+  else
+    rc = keep_count(s, prefix, &changed);
+  if (is_forced) {
     stop_waiting(s, prefix, &changed);
-  else if (rc == DW_OK)
-    rc = note_former_home(s, prefix, after, &changed);
-  if (rc == DW_OK && !is_forced && is_home(s, after) && (!was_home || home_find_awaited(s, prefix)))
-    rc = add_waits(m, v, prefix, &changed);
+    if (rule && is_home(s, after)) outrank_others(s, v, rule);
+  } else {
+    if (rc == DW_OK) rc = note_former_home(s, prefix, after, &changed);
+    if (rc == DW_OK && is_home(s, after) && (!was_home || home_find_awaited(s, prefix)))
+      rc = add_waits(m, v, prefix, &changed);
+  }
   if (rc || !changed) return rc;
   merge_mark(m);
   rc = merge_save_progress(m, out);
@@ -271,8 +279,8 @@ int home_await_others(struct merge *m, struct write_view *v, struct slice key) {
   if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
   return dw_fail(DW_CONFLICT,
                  "nothing was written: this cluster becomes the home of the key once the cluster %s has confirmed the "
-                 "same rule; see `dabbawal link list`. If no link brings its answer, stop its writes, and forget it or "
-                 "set the rule again with force",
+                 "same rule; see `dabbawal link list`. If no link brings its answer, stop that cluster's writes. Then "
+                 "forget it, or set the rule here with force",
                  merge_cluster_name(&m->state, cluster).text);
 }
 

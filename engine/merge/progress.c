@@ -191,7 +191,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
     const struct merge_row *r = &rows.at[i];
     if (r->kind == ROW_NAME) rc = learn_name(m, *r, merge_write_ms(v), &changed);
-    if (r->kind == ROW_DROPPED_TIME || r->kind == ROW_MOST_MOVES || r->kind == ROW_ENDED_MOVES ||
+    if (r->kind == ROW_DROPPED_TIME || r->kind == ROW_MOST_MOVES ||
         (r->kind == ROW_UPGRADED && r->holder != m->state.cluster))
       rc = merge_rows_raise(&m->state.progress, r, &changed);
     if (r->kind == ROW_LEFT) rc = merge_learn_left(&m->state, r, &changed);

@@ -92,6 +92,10 @@ int dw_merge_relink(dw_engine *e, const void *prefix, size_t prefix_len, unsigne
 
 /* ---- rules ----------------------------------------------------------------------------------------- */
 
+static bool removes(const char *rule) {
+  return strcmp(rule, "none") == 0;
+}
+
 static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, struct merge_rule_change *change,
                        struct merge_row *old) {
   const struct slice prefix = slice_of_bytes(change->prefix);
@@ -100,7 +104,7 @@ static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, str
     return dw_fail(DW_NOT_FOUND, "the prefix \"%s\" has no merge rule of its own", merge_printable(prefix).text);
   int rc = merge_check_since_scan(m, v, change);
   if (rc == DW_OK) rc = home_check_reservations(m, v, prefix, merge_outer_rule(&m->state, prefix));
-  if (rc == DW_OK) rc = home_change_rule(m, v, out, change, merge_outer_rule(&m->state, prefix));
+  if (rc == DW_OK) rc = home_change_rule(m, v, out, change, NULL);
   if (rc || change->flags & DW_MERGE_DRY_RUN) return rc;
   *old = rows->at[--rows->count];
   return merge_save_settings(m, v, out);
@@ -118,11 +122,11 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   struct merge_row row = merge_row_of(ROW_RULE, slice_of_bytes(change->prefix));
   struct merge *m;
   size_t rules = 0;
-  int rc = merge_rule_change_removes(change) ? DW_OK : merge_rule_parse(change->rule, &row);
+  int rc = removes(change->rule) ? DW_OK : merge_rule_parse(change->rule, &row);
   if (rc || (rc = merge_begin(v, &m))) return rc;
   struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
   if (old && old->prefix_n != row.prefix_n) old = NULL;
-  if (merge_rule_change_removes(change)) return remove_rule(m, v, out, change, old);
+  if (removes(change->rule)) return remove_rule(m, v, out, change, old);
   const bool is_same = old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster;
   if (is_same && !(change->flags & DW_MERGE_FORCE && home_is_worth_forcing(&m->state, old))) return DW_OK;
   EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
@@ -134,8 +138,7 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = home_check_known(&m->state, &row);
   if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = home_check_reservations(m, v, row_prefix(&row), row.rule);
   if (rc == DW_OK && row.rule.kind == MERGE_ZSET) rc = allow_zset(m, v, out, change);
-  if (rc == DW_OK) rc = home_change_rule(m, v, out, change, row.rule);
-  if (change->flags & DW_MERGE_FORCE) home_outrank_others(&m->state, v, &row);
+  if (rc == DW_OK) rc = home_change_rule(m, v, out, change, &row);
   row.number = old ? old->number + !is_same : 1;
   return rc || change->flags & DW_MERGE_DRY_RUN ? rc : replace_row(m, v, out, old, &row);
 }
@@ -156,7 +159,7 @@ int dw_merge_set_rule(dw_engine *e, const void *prefix, size_t prefix_len, const
   if (flags & ~(unsigned)(DW_MERGE_FORCE | DW_MERGE_DRY_RUN))
     return dw_fail(DW_INVALID, "dw_merge_set_rule: unknown flags");
   struct merge_rule_change change = {.prefix = {prefix, prefix_len}, .rule = rule, .flags = flags};
-  int rc = merge_rule_change_removes(&change) ? DW_OK : merge_rule_parse(rule, &row);
+  int rc = removes(rule) ? DW_OK : merge_rule_parse(rule, &row);
   if (rc == DW_OK) rc = write_rule(e, &change);
   for (unsigned scans = 0; change.needs_scan && scans < MAX_SCANS; scans++)
     if ((rc = merge_scan_for_rule(e, &change)) == DW_OK) rc = write_rule(e, &change);

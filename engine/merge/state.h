@@ -54,7 +54,7 @@ enum merge_row_kind {
    * all clusters that can confirm if that is 0 (homes.c). */
   ROW_NEW_HOME = 'H',
   ROW_FORMER_HOME = 'F', /* this cluster has taken `prefix` from the home `holder`, which cannot confirm that */
-  ROW_ENDED_MOVES = 'E', /* a `home` rule has ended after `number` moves. `holder` is the hash of its prefix */
+  ROW_ENDED_HOME = 'E',  /* a copy of a `home` rule that has moved, until its prefix gets the next one */
   ROW_MOST_MOVES = 'M',  /* `number` is the highest home_most_moves that another cluster has reported */
   ROW_CLOCK_LEAD = 'A',  /* `number` is the merge_lead_ms that was stored last */
   ROW_LEFT = 'g',        /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
@@ -67,6 +67,9 @@ enum merge_row_kind {
 #define EVERY_CLUSTER 1u
 /* As the `origin.id` of a summary's ROW_RULE: the link carries only a part of its prefix, and delivers no move. */
 #define RULE_IS_NARROWED 1u
+/* As the `origin.cluster` of a ROW_RULE: its count comes from an earlier rule with another home. No cluster has this
+ * id. In a summary, the field can also name the sender, if home_withholds_move. */
+#define RULE_HAS_NOT_MOVED 1u
 
 struct merge_row {
   uint8_t kind, prefix_n;
@@ -111,7 +114,7 @@ int merge_rows_decode(struct merge_rows *, struct slice); /* replaces the rows; 
 void merge_rows_free(struct merge_rows *);
 /* Returns the row of this kind with the longest prefix of the key, or NULL. */
 struct merge_row *merge_rows_match(const struct merge_rows *, uint8_t kind, struct slice key);
-/* Adds a ROW_SEEN or ROW_DROPPED unless another implies it, and removes those that it implies. */
+/* Adds a row unless another implies it, and removes those that it implies. */
 int merge_rows_raise(struct merge_rows *, const struct merge_row *, bool *changed);
 int merge_rows_raise_all(struct merge_rows *, const struct merge_rows *added, bool *changed);
 uint64_t merge_rows_number(const struct merge_rows *, uint8_t kind); /* of the only row of that kind, or 0 */
@@ -448,23 +451,19 @@ int merge_learn_left(struct merge_state *, const struct merge_row *, bool *chang
 /* Returns DW_CONFLICT if the rule `after` would take the home away from a counter with an open reservation. */
 int home_check_reservations(struct merge *, struct write_view *, struct slice prefix, struct merge_rule after);
 int home_check_known(const struct merge_state *, const struct merge_row *); /* fails if the rule's home is unknown */
-/* Counts the move in a `home` rule that replaces another one. Returns DW_NOT_HOME if this cluster needs force for it.
- */
+/* Counts the move if a `home` rule replaces another one. Returns DW_NOT_HOME if this cluster needs force for it. */
 int home_move(const struct merge_state *, const struct merge_row *old, struct merge_row *, unsigned flags);
-uint64_t home_most_moves(const struct merge_state *); /* of any home that this cluster has heard of */
-/* Call it just before the prefix gets the rule `after`, also if that is an outer prefix's rule. */
+void home_learn_move(struct merge_state *, const struct merge_row *, bool *moved); /* from another cluster's progress */
+uint64_t home_most_moves(const struct merge_state *); /* the highest count that this cluster has heard of */
+/* Call it just before the prefix gets the ROW_RULE, whose count it may raise. NULL stands for a removal. */
 int home_change_rule(struct merge *, struct write_view *, dw_batch *out, const struct merge_rule_change *,
-                     struct merge_rule after);
+                     struct merge_row *);
 /* Returns a cluster that must confirm a new rule before this one acts as the key's home, or 0. */
 uint64_t home_find_awaited(const struct merge_state *, struct slice key);
-/* Returns the ROW_RULE for a summary. Its move may be sent only if `origin.cluster` is 0. That is this cluster while
- * the keys wait for a confirmation, and EVERY_CLUSTER if `holder` only counts the moves of an earlier rule. */
-struct merge_row home_describe_rule(const struct merge_state *, const struct merge_row *);
-void home_learn_move(struct merge_state *, const struct merge_row *, bool *moved); /* from another cluster's progress */
+/* Returns true if a move of this ROW_RULE must not be sent yet, because some of its keys wait for such a cluster. */
+bool home_withholds_move(const struct merge_state *, const struct merge_row *);
 /* Returns true if setting this ROW_RULE again with force can have an effect. */
 bool home_is_worth_forcing(const struct merge_state *, const struct merge_row *);
-/* For a forced rule. If it names this cluster as the home, its writes will win over those of all earlier homes. */
-void home_outrank_others(const struct merge_state *, struct write_view *, struct merge_row *);
 /* For a write to a key whose home is this cluster. Makes it wait for such a cluster, and then returns DW_CONFLICT. */
 int home_await_others(struct merge *, struct write_view *, struct slice key);
 /* Call it after merging another cluster's progress. It sets *changed if the caller must save its own. */
@@ -472,9 +471,6 @@ void home_end_waits(struct merge *, struct write_view *, struct merge_prefixes, 
 
 /* ---- rule_check.c ---------------------------------------------------------------------------------- */
 
-static inline bool merge_rule_change_removes(const struct merge_rule_change *change) {
-  return strcmp(change->rule, "none") == 0;
-}
 /* Continues merge_scan_for_rule in a decide function. */
 int merge_check_since_scan(struct merge *, struct write_view *, struct merge_rule_change *);
 

@@ -271,6 +271,29 @@ def a_restore_does_not_bring_back_the_move_of_an_earlier_rule(a, b, c):
     assert pay_when_ready(c, "own:tenant") == 200
 
 
+def a_rule_that_is_set_again_still_delivers_its_move(a, hub, c):
+    link(hub, a, c)
+    a.call("SET", "own:tenant", 500)
+    deliver(a, c)
+    c.stop()
+    set_rule(a, "own", "home:n3")
+    await_("the move", lambda: "home:n3" in dabbawal("merge", "list", hub.resp))
+    dabbawal("merge", "remove", hub.resp, "own")
+    set_rule(hub, "own", "home:n3")
+    assert pay_when_ready(c.start(), "own:tenant") == 400
+
+
+def a_puller_that_has_given_a_home_back_accepts_a_later_move(a, b):
+    set_up(a, b)
+    link_one_way(a, b)
+    set_rule(b, "own", "home:n2", "--force")
+    dabbawal("merge", "remove", b.resp, "own")
+    set_rule(b, "own", "home:n1")
+    a.call("SET", "own:tenant", 500)
+    set_rule(a, "own", "home:n2")
+    assert pay_when_ready(b, "own:tenant") == 400
+
+
 def a_home_gives_up_its_rule_only_if_no_failover_can_lose_that(a, b, follower):
     link(a, b)
     follower.start("--primary", a.peer).await_lsn("applied_lsn", a.set("copied", 1))
@@ -332,7 +355,8 @@ def a_home_that_cannot_receive_a_forced_move_stops_the_link(a, b):
 
 
 play(a_restore_does_not_bring_back_the_move_of_an_earlier_rule, a_home_gives_up_its_rule_only_if_no_failover_can_lose_that,
-     a_new_home_waits_only_for_the_keys_that_no_link_carries_any_more,
+     a_new_home_waits_only_for_the_keys_that_no_link_carries_any_more, a_rule_that_is_set_again_still_delivers_its_move,
+     a_puller_that_has_given_a_home_back_accepts_a_later_move,
      a_cluster_that_only_pulls_waits_for_its_source, a_source_takes_keys_from_its_puller_only_by_force,
      a_hub_cannot_answer_for_the_home_behind_it, a_forced_home_wins_if_links_carry_a_part_of_its_prefix,
      a_home_that_cannot_receive_a_forced_move_stops_the_link, a_former_home_is_awaited_after_its_rule_was_removed,
