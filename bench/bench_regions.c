@@ -1,4 +1,4 @@
-/* Measures a commit that waits for another region, the planner's prediction of it, and its network traffic.
+/* Measures commits that wait for another region: their time, the planner's prediction, their rate and their traffic.
  *
  * Each round starts a primary and a follower in one region, and a follower in another. tests/support/wan.py delays the
  * remote follower's connection. The baseline is a bare sync, followed by a round trip through the same kind of relay.
@@ -14,13 +14,17 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "bench/support/cluster.h"
 #include "bench/support/floor.h"
 #include "bench/support/load.h"
 #include "bench/support/program.h"
+#include "bench/support/traffic.h"
+#include "replication/server/resp/protocol/codec.h"
 
 #define PATH_BYTES (BENCH_PATH_BYTES + 16)
 #define TEXT_BYTES 65536
 #define WAIT_S 30
+#define CLIENTS 50
 
 enum { PRIMARY, LOCAL, REMOTE, NODES };
 
@@ -31,6 +35,7 @@ struct daemon {
 };
 
 static double round_trip_ms = 35;
+static int in_flight = 5000;
 static char dir[BENCH_PATH_BYTES];
 static struct daemon node[NODES];
 static pid_t started[NODES + 2]; /* the nodes, and the relays of the remote follower and of the baseline */
@@ -116,9 +121,13 @@ static void start_node(int i, uint16_t primary_port) {
   close(program_connect(d->pid, d->port, d->log));
 }
 
-static void start_cluster(bool delayed, const char *setting) {
+static void create_directory(void) {
   bench_fresh(dir, "regions");
   if (mkdir(dir, 0700)) bench_die("cannot create %s", dir);
+}
+
+static void start_cluster(bool delayed, const char *setting) {
+  create_directory();
   for (int i = 0; i < NODES; i++) {
     struct daemon *d = &node[i];
     *d = (struct daemon){.port = program_port(), .listen_port = program_port()};
@@ -211,6 +220,59 @@ static void commit_and_floor(const void *arg, struct measured *commit, struct me
   remove_cluster();
 }
 
+static struct record_source records;
+
+static int append_set(struct buf *out, uint64_t index) {
+  const struct record *r = source_next(&records);
+  (void)index;
+  if (resp_array(out, 3) || resp_bulk_str(out, "SET") || resp_bulk(out, r->key, r->klen) ||
+      resp_bulk(out, r->val, r->vlen))
+    bench_die("out of memory");
+  return 1;
+}
+
+/* A client sends its next pipeline after the last reply, and the latency is that of the whole pipeline. */
+static void many_through_server(const void *arg, struct measured *m) {
+  static struct stream sets;
+  (void)arg;
+  start_cluster(true, "ack-regions=1");
+  source_init(&records, RECORD_HALF, 1);
+  sets = (struct stream){.next = append_set, .clients = CLIENTS, .batch = in_flight / CLIENTS};
+  const struct server primary = {.kind = DABBAWAL, .pid = node[PRIMARY].pid, .port = node[PRIMARY].port};
+  const double seconds = traffic_run(&primary, &(struct traffic){.load = &sets, .seconds = bench.seconds});
+  m->value = (double)sets.sent / seconds;
+  histogram_merge(&m->latency, &sets.latency);
+  source_free(&records);
+  remove_cluster();
+}
+
+/* The primary runs in this process, and its only follower is remote. */
+static void many_embedded(const void *arg, struct measured *m) {
+  static struct cluster c;
+  static struct load_result r;
+  (void)arg;
+  create_directory();
+  cluster_open(&c, 0, NULL);
+  c.port = start_relay(c.port);
+  cluster_start_follower(&c, c.n++);
+  cluster_await(c.primary, c.n, 0, true);
+  load_async(c.primary, &(dw_write_options){.mode = DW_SYNC, .acks = 1, .durability = DW_DURABILITY_DISK}, in_flight,
+             bench.seconds, 0, RECORD_HALF, &r);
+  m->value = (double)r.done / r.seconds;
+  histogram_merge(&m->latency, &r.latency);
+  cluster_close(&c);
+  remove_cluster();
+}
+
+static void measure_many(const char *name, measure_fn run) {
+  bench_compare(&(struct bench_case){.line = "",
+                                     .name = name,
+                                     .unit = "commits/s",
+                                     .ours = {"dabbawal", run, NULL},
+                                     .reach = 100000,
+                                     .reach_value = true});
+}
+
 static double sent_bytes(void) {
   await_followers();
   return json_number(cli("status", node[PRIMARY].client, "--json", NULL), "\"followers\"", "\"sent_bytes");
@@ -266,10 +328,12 @@ static void async_with_and_without_payments(const void *arg, struct measured *wi
 
 int main(int argc, char **argv) {
   static const struct bench_flag flags[] = {{"round-trip", BENCH_DOUBLE, &round_trip_ms, "between the regions, in ms"},
+                                            {"in-flight", BENCH_INT, &in_flight, "writes in the throughput cases"},
                                             {0}};
-  static const struct child_role roles[] = {FLOOR_ECHO_ROLE, {0}};
+  static const struct child_role roles[] = {FLOOR_ECHO_ROLE, FOLLOWER_ROLE, {0}};
   bench_init(argc, argv, "bench_regions", "what does an acknowledgement from another region cost?", flags, roles);
   if (!(round_trip_ms > 0 && round_trip_ms <= 1000)) bench_die("--round-trip: more than 0, and at most 1000");
+  if (in_flight < CLIENTS || in_flight > 50000) bench_die("--in-flight: from %d to 50000", CLIENTS);
   bench_compare(&(struct bench_case){.line = "",
                                      .name = "commit with ack-regions=1, 1 client",
                                      .unit = "ms",
@@ -278,6 +342,8 @@ int main(int argc, char **argv) {
                                      .both = commit_and_floor,
                                      .reach = 1.1,
                                      .at_most = true});
+  measure_many("throughput to another region, Redis protocol", many_through_server);
+  measure_many("throughput to another region, embedded", many_embedded);
   bench_compare(&(struct bench_case){.line = "",
                                      .name = "wire, JSON-like, 1 client",
                                      .unit = "bytes per write",

@@ -49,6 +49,11 @@ static uint64_t random_below(uint64_t n) {
   return rnd_next(&work.random) % n;
 }
 
+/* The factor is a prime above any key count, so the indexes give every key once, in scattered order. */
+static uint64_t scatter(uint64_t index) {
+  return index * 2654435761u % work.keys;
+}
+
 /* The key of a counter has one more character, so it is stored next to the value with the same number. */
 static void put_key(struct buf *out, uint64_t number, bool counter) {
   char key[] = "key:000000000000n";
@@ -119,8 +124,8 @@ static void begin(struct trial *t, uint64_t keys, size_t value_bytes, size_t ran
                            .random = 0x9e3779b97f4a7c15u,
                            .value_bytes = value_bytes,
                            .random_bytes = value_bytes * random_percent / 100};
-  snprintf(t->conditions, sizeof t->conditions, "%llu x %zu B, %zu%% random, no sync, %s",
-           (unsigned long long)work.keys, value_bytes, random_percent, clients);
+  snprintf(t->conditions, sizeof t->conditions, "%llu x %zu B, %zu%% random, %s, %s", (unsigned long long)work.keys,
+           value_bytes, random_percent, t->server.synced ? "synced" : "no sync", clients);
   server_start(&t->server);
 }
 
@@ -188,14 +193,37 @@ static void bulk_load(struct trial *t) {
   measure_gets(t);
 }
 
-static void small_data(struct trial *t) {
-  struct server follower = {.kind = t->server.kind, .primary = &t->server};
+static int get_scattered(struct buf *out, uint64_t index) {
+  put_command(out, "GET", 1);
+  put_key(out, scatter(index), false);
+  return 1;
+}
+
+static struct server begin_with_follower(struct trial *t) {
+  struct server follower = {.kind = t->server.kind, .primary = &t->server, .synced = t->server.synced};
   begin(t, 200000, 100, 50, "50 clients, one follower");
   server_start(&follower);
   server_await_follower(&follower);
-  fill(t, set_key, work.keys);
+  return follower;
+}
+
+static void synced_writes(struct trial *t) {
+  t->server.synced = true;
+  struct server follower = begin_with_follower(t);
+  measure_for_seconds(t, "SET, 16 in flight", &(struct stream){.next = set_random, .clients = CLIENTS, .batch = 16});
   server_await_follower(&follower);
-  fill(t, get_random, work.keys); /* warms the caches */
+  measure_for_seconds(t, "INCR, 16 in flight", &(struct stream){.next = incr_random, .clients = CLIENTS, .batch = 16});
+  server_remove(&follower);
+}
+
+static void small_data(struct trial *t) {
+  struct server follower = begin_with_follower(t);
+  fill(t, set_key, work.keys);
+  fill(t, set_random, 2 * work.keys); /* many keys then have left the write buffer */
+  server_await_follower(&follower);
+  server_await_idle(&t->server);
+  struct stream first_reads = {.next = get_scattered, .clients = CLIENTS, .batch = 16, .limit = work.keys};
+  trial_measure(t, "first GET of each key, 16 in flight", (struct traffic){.load = &first_reads});
   measure_gets(t);
   measure_for_seconds(t, "INCR, 1 in flight", &(struct stream){.next = incr_random, .clients = CLIENTS});
   server_await_follower(&follower);
@@ -274,9 +302,8 @@ static int ycsb_write(struct buf *out, uint64_t number, bool insert) {
   return 2;
 }
 
-/* The factor is a prime above any key count, so the load writes every record once, in scattered order. */
 static int ycsb_load(struct buf *out, uint64_t index) {
-  return ycsb_write(out, index * 2654435761u % work.keys, true);
+  return ycsb_write(out, scatter(index), true);
 }
 
 static int ycsb_read_or_update(struct buf *out, uint64_t index) {
@@ -439,7 +466,7 @@ int main(int argc, char **argv) {
   bench.value_bytes = 200;
   bench_init(argc, argv, "bench_servers",
              "how does the server compare with Kvrocks and Valkey?\n"
-             "Cases: slow-get, slow-incr, load, small, cost-append, cost-del, ycsb, mixed",
+             "Cases: slow-get, slow-incr, load, small, synced, cost-append, cost-del, ycsb, mixed",
              flags, NULL);
   const bool kvrocks = trials_use_peer(KVROCKS), valkey = trials_use_peer(VALKEY);
   check_options(kvrocks);
@@ -449,6 +476,7 @@ int main(int argc, char **argv) {
   trials_run("slow-incr", slow_incr, kvrocks, false);
   trials_run("load", bulk_load, kvrocks, valkey);
   trials_run("small", small_data, kvrocks, valkey);
+  trials_run("synced", synced_writes, false, valkey);
   trials_run("cost-append", cost_append, kvrocks, valkey);
   trials_run("cost-del", cost_del, kvrocks, valkey);
   trials_run("ycsb", ycsb, kvrocks, valkey);
