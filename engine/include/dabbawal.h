@@ -263,7 +263,7 @@ typedef struct {
   uint64_t scrub_interval_ms; /* default 24 h, from the beginning of one pass to that of the next */
   dw_log_fn log;              /* NULL: warnings and errors go to stderr, if there is one */
   void *log_arg;
-  uint64_t record_cache_bytes; /* of block_cache_bytes, for single records that were read lately; 0: half of them; 1: none */
+  uint64_t record_cache_bytes; /* of block_cache_bytes, for recently used single records; 0: half of them; 1: none */
   uint64_t token_ms;    /* default 24 h, at least a minute: so long a write's token is remembered (dw_batch_token), ... */
   uint64_t token_bytes; /* default 64 MiB: ... unless all of them take more than that: then the oldest are forgotten, but none of the last minute */
   /* For caches: a primary DELETES keys where they and their values take more than max_bytes, down to nine tenths of it, a moment after the

@@ -46,7 +46,7 @@
   FIXED(block_cache_bytes, 64u << 20, 0, OPTION_MAX_BYTES, false, "block-cache", OPTION_SIZE, "SIZE", \
     .help = "The total size of the read cache, including --record-cache.") \
   FIXED(record_cache_bytes, 0, 0, OPTION_MAX_BYTES, false, "record-cache", OPTION_SIZE, "SIZE", \
-    .help = "The part of --block-cache that caches recently read keys and values individually. 0 selects half of --block-cache, and 1 disables the record cache.") \
+    .help = "The part of --block-cache that caches recently read or written keys and values individually. 0 selects half of --block-cache, and 1 disables the record cache.") \
   FIXED(memtable_bytes, 64u << 20, 65536, 16ull << 30, true, "memtable", OPTION_SIZE, "SIZE", \
     .help = "The size of the in-memory buffer that holds recent writes until they are flushed to table files.")
 

@@ -48,7 +48,7 @@ struct store_options {
    * for writes (rewrite_space.h). NULL: compactions are not limited. */
   const atomic_bool *writes_refused;
   uint64_t block_cache_bytes; /* 0: no cache */
-  uint64_t record_cache_bytes; /* of these, at most, store_front keeps for records that were read lately; 0: half of them */
+  uint64_t record_cache_bytes; /* of these, at most, store_front keeps for single records; 0: half of them */
   uint64_t memtable_bytes;    /* flushes by itself when about so much is unflushed; 0: RocksDB 64 MiB, memory never */
   uint64_t file_bytes;        /* RocksDB: a write of so much becomes a table file of its own; 0: 8 MiB */
   bool read_only;             /* implies must_exist; takes no lock, writes none of the store's data */
@@ -92,7 +92,7 @@ enum store_reclaim {
   STORE_RECLAIM_URGENT /* the disk is full: compact even if it frees little */
 };
 
-/* Of records that were read lately, in front of the files: row_cache.h. */
+/* The state of the row cache (row_cache.h). */
 struct store_cache_state {
   uint64_t hits, misses; /* nearly all: nobody waits to be counted */
   uint64_t bytes;        /* of memory in use */

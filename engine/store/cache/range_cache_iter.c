@@ -94,8 +94,8 @@ static uint64_t part_of(const struct range_iters *a, unsigned share) {
 }
 
 /* Divides the memory budget by demand. The range cache's share grows when an insert lacks capacity, and shrinks each
- * time the row cache fills a chunk. `more` is the change of that share. `row_cache_bytes` is UINT64_MAX if it has
- * not changed. */
+ * time reads or writes fill a chunk of the row cache. `more` is the change of that share. `row_cache_bytes` is
+ * UINT64_MAX if it has not changed. */
 static void rebalance(struct range_iters *a, int64_t more, uint64_t row_cache_bytes) {
   pthread_mutex_lock(&a->mu);
   const uint64_t all = a->cache_bytes - part_of(a, BLOCK_CACHE_SHARE);

@@ -1,8 +1,8 @@
 /* See row_cache.h.
  *
  *   slots     8 per CPU cache line, which the key's hash selects. Each has 16 hash bits and a record's offset.
- *   records   klen, vlen, key, value. Immutable while a slot or a reader refers to them. If the files lack the
- *             key, vlen is ABSENT.
+ *   records   klen, vlen, key, value. If the files lack the key, vlen is ABSENT. Only row_cache_update changes the
+ *             value of a record that a slot refers to, and nothing changes its key.
  *   versions  invalidation counters, each for a group of hashes. A ticket combines one of them with `all`. */
 #include "engine/store/cache/row_cache.h"
 
@@ -22,7 +22,7 @@
 #define CHUNK_MAX_BYTES ((size_t)1 << 20) /* limits how long an eviction can delay a write to the files */
 #define SPARE 2u                          /* evict when fewer chunks than this are empty */
 #define RECORD_MAX 16384u
-#define LOCK_BATCH 64u /* records to invalidate or evict per lock acquisition */
+#define LOCK_BATCH 64u /* records to update, remove or evict per lock acquisition */
 #define UNIT 8u
 #define OFFSET_MASK 0xffffffffffffull /* a slot's record offset, in UNITs, starting at 1 */
 
@@ -213,22 +213,35 @@ static atomic_uint_fast64_t *slot_to_take(struct row_cache *c, uint64_t hash, co
   return empty ? empty : &slots[c->hand++ % WAYS];
 }
 
+static bool can_hold(const struct row_cache *c, size_t bytes) {
+  return bytes <= RECORD_MAX && bytes <= c->chunk_bytes;
+}
+
+static void set_value(struct record *r, const void *val, size_t vlen) {
+  r->vlen = val ? (uint32_t)vlen : ABSENT;
+  if (val) memcpy(r->data + r->klen, val, vlen);
+}
+
+/* Returns NULL if no chunk is free. Requires mu. */
+static struct record *add(struct row_cache *c, uint64_t hash, const void *key, size_t klen, const void *val,
+                          size_t vlen, bool *next) {
+  struct record *r = reserve(c, record_bytes(klen, vlen), next);
+  if (!r) return NULL;
+  r->klen = (uint16_t)klen;
+  atomic_init(&r->found, 0);
+  memcpy(r->data, key, klen);
+  set_value(r, val, vlen);
+  atomic_store_explicit(slot_to_take(c, hash, key, klen), slot_for(c, hash, r), memory_order_release);
+  c->kept++;
+  return r;
+}
+
 bool row_cache_insert(struct row_cache *c, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
                       const char *val, size_t vlen) {
-  const size_t bytes = record_bytes(klen, vlen);
   bool next = false;
-  if (ticket >> 32 & 1 || bytes > RECORD_MAX || bytes > c->chunk_bytes || pthread_mutex_trylock(&c->mu)) return false;
-  struct record *r = NULL;
-  if (ticket == row_cache_ticket(c, hash) && (c->unused || second_time(c, hash))) r = reserve(c, bytes, &next);
-  if (r) {
-    r->klen = (uint16_t)klen;
-    r->vlen = val ? (uint32_t)vlen : ABSENT;
-    atomic_init(&r->found, 0);
-    memcpy(r->data, key, klen);
-    if (val) memcpy(r->data + klen, val, vlen);
-    atomic_store_explicit(slot_to_take(c, hash, key, klen), slot_for(c, hash, r), memory_order_release);
-    c->kept++;
-  }
+  if (ticket >> 32 & 1 || !can_hold(c, record_bytes(klen, vlen)) || pthread_mutex_trylock(&c->mu)) return false;
+  if (ticket == row_cache_ticket(c, hash) && (c->unused || second_time(c, hash)))
+    (void)add(c, hash, key, klen, val, vlen, &next);
   pthread_mutex_unlock(&c->mu);
   return next;
 }
@@ -236,44 +249,71 @@ bool row_cache_insert(struct row_cache *c, uint64_t ticket, uint64_t hash, const
 /* ---- writers ------------------------------------------------------------------------------- */
 
 /* Requires mu. */
-static void invalidate_one(struct row_cache *c, uint64_t hash) {
+static void void_tickets(struct row_cache *c, uint64_t hash) {
+  atomic_uint *version = &c->versions[hash % VERSIONS];
+  atomic_store_explicit(version, atomic_load_explicit(version, memory_order_relaxed) + 1, memory_order_release);
+}
+
+/* Requires mu. */
+static void remove_key(struct row_cache *c, uint64_t hash) {
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
-  atomic_fetch_add_explicit(&c->versions[hash % VERSIONS], 1, memory_order_release);
   for (unsigned i = 0; i < WAYS; i++)
     if (may_be(atomic_load_explicit(&slots[i], memory_order_relaxed), hash))
       atomic_store_explicit(&slots[i], 0, memory_order_release);
 }
 
-/* Prefetches all buckets first, so that their CPU cache misses overlap. */
-static void invalidate_batch(struct row_cache *c, const uint64_t *hashes, size_t n) {
-  for (size_t i = 0; i < n; i++) __builtin_prefetch(bucket_of(c, hashes[i]));
-  pthread_mutex_lock(&c->mu);
-  for (size_t i = 0; i < n; i++) invalidate_one(c, hashes[i]);
-  pthread_mutex_unlock(&c->mu);
+/* Returns true if a new record would evict no other, now or from the next chunks. Requires mu. */
+static bool has_unused_space(const struct row_cache *c, uint64_t hash) {
+  const atomic_uint_fast64_t *slots = bucket_of(c, hash);
+  for (unsigned i = 0; c->unused > SPARE && i < WAYS; i++)
+    if (!atomic_load_explicit(&slots[i], memory_order_relaxed)) return true;
+  return false;
 }
 
-/* The fast path for write-only workloads. Returns true if the cache is empty. */
-static bool invalidate_if_empty(struct row_cache *c) {
-  pthread_mutex_lock(&c->mu);
-  const bool nothing = !c->kept;
-  if (nothing) atomic_fetch_add(&c->all, 2); /* invalidates the tickets of readers that are about to insert */
-  pthread_mutex_unlock(&c->mu);
-  return nothing;
-}
-
-void row_cache_invalidate(struct row_cache *c, const struct store_body *bodies, size_t n) {
-  if (invalidate_if_empty(c)) return;
-  uint64_t hashes[LOCK_BATCH];
-  size_t count = 0;
-  for (size_t i = 0; i < n; i++) {
-    size_t off = 0;
-    struct wal_op op;
-    while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
-      hashes[count++] = key_hash(op.key, op.klen);
-      if (count == LOCK_BATCH) invalidate_batch(c, hashes, count), count = 0;
-    }
+/* Written keys may never be read, so they cause no eviction unless they replace a record that had a hit. Requires
+ * mu. */
+static void update_key(struct row_cache *c, uint64_t hash, const struct wal_op *op, bool *next) {
+  struct record *old = find(c, hash, op->key, op->klen);
+  const size_t bytes = record_bytes(op->klen, op->vlen);
+  if (old && op->type == OP_PUT && bytes == record_bytes(old->klen, value_bytes(old))) {
+    set_value(old, op->val, op->vlen);
+    return;
   }
-  invalidate_batch(c, hashes, count);
+  if (old) remove_key(c, hash);
+  const bool was_read = old && atomic_load_explicit(&old->found, memory_order_relaxed);
+  if (op->type != OP_PUT || !can_hold(c, bytes) || !row_cache_is_for(op->key[0])) return;
+  if (!was_read && !has_unused_space(c, hash)) return;
+  struct record *r = add(c, hash, op->key, op->klen, op->val, op->vlen, next);
+  if (r && was_read) atomic_store_explicit(&r->found, 1, memory_order_relaxed);
+}
+
+/* Updates the keys of a body, or removes them if `grew` is NULL. */
+static void change_keys(struct row_cache *c, const struct store_body *body, row_cache_grew_fn grew, void *arg) {
+  const bool updates = grew != NULL;
+  struct wal_op ops[LOCK_BATCH];
+  uint64_t hashes[LOCK_BATCH];
+  for (size_t off = 0, n = LOCK_BATCH; n == LOCK_BATCH;) {
+    bool next = false;
+    for (n = 0; n < LOCK_BATCH && body_next_op(body->data, body->n, &off, &ops[n]) == DW_OK; n++)
+      hashes[n] = key_hash(ops[n].key, ops[n].klen);
+    for (unsigned step = 0; step < 1u + updates; step++) row_cache_prefetch(c, step, hashes, n);
+    pthread_mutex_lock(&c->mu);
+    for (size_t i = 0; i < n; i++) {
+      void_tickets(c, hashes[i]);
+      if (updates)
+        update_key(c, hashes[i], &ops[i], &next);
+      else
+        remove_key(c, hashes[i]);
+    }
+    pthread_mutex_unlock(&c->mu);
+    if (next) grew(arg);
+  }
+}
+
+void row_cache_update(struct row_cache *c, const struct store_body *body, struct readers *readers,
+                      row_cache_grew_fn grew, void *arg) {
+  readers_await(readers); /* earlier readers may not have seen the memtable, and may be using the old values */
+  change_keys(c, body, grew, arg);
 }
 
 void row_cache_suspend(struct row_cache *c, const struct store_body *bodies, size_t n) {
@@ -282,8 +322,9 @@ void row_cache_suspend(struct row_cache *c, const struct store_body *bodies, siz
   for (size_t i = 0; !bodies && c->kept && i < c->buckets * WAYS; i++)
     atomic_store_explicit(&c->slots[i], 0, memory_order_relaxed);
   if (!bodies) c->kept = 0;
+  const bool is_empty = !c->kept;
   pthread_mutex_unlock(&c->mu);
-  if (bodies) row_cache_invalidate(c, bodies, n);
+  for (size_t i = 0; !is_empty && i < n; i++) change_keys(c, &bodies[i], NULL, NULL);
 }
 
 void row_cache_resume(struct row_cache *c) {

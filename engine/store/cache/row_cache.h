@@ -1,9 +1,9 @@
-/* An in-memory cache of records recently read from the store's files. A hit touches two CPU cache lines, whereas a
- * RocksDB lookup takes microseconds.
+/* An in-memory cache of records in the store's files. A hit touches two CPU cache lines, whereas a RocksDB lookup
+ * takes microseconds.
  *
  * The cache must never return a stale value. A writer that changes the files reports it in one of two ways:
  *
- *   invalidate   after the files have the new values, while a memtable still shadows the old ones
+ *   update       after the files have the new values, while a memtable still shadows the old ones
  *   suspend      before a change that no memtable shadows; nothing is inserted until row_cache_resume
  *
  * On a miss, the reader reads the files and inserts the result. A write may overtake it, so the reader first takes a
@@ -12,7 +12,8 @@
  *
  * Records are appended to chunks, which are reused in rotation. Before reuse, a chunk is evicted by a thread that
  * can wait until no reader uses it. Records that had a hit since their insertion are copied forward. Once every
- * chunk has been used, a key is admitted only on its second miss, so keys that are read once do not evict anything. */
+ * chunk has been used, a key is admitted only on its second miss, so keys that are read once do not evict anything.
+ * Written keys are admitted if they had a hit, or if there is unused space. */
 #ifndef DW_ENGINE_STORE_CACHE_ROW_CACHE_H
 #define DW_ENGINE_STORE_CACHE_ROW_CACHE_H
 
@@ -24,6 +25,11 @@
 #include "engine/store/store.h"
 
 struct row_cache;
+
+/* The engine reads its own metadata only once, so it is not cached. Expiry hints and feed consumers are exceptions. */
+static inline bool row_cache_is_for(uint8_t ns) {
+  return ns_is_database(ns) || ns == NS_ELEMENTS || ns == NS_CONSUMERS || ns == NS_DEADLINES;
+}
 
 /* Creates a cache that grows to at most `bytes`, including its own overhead. Returns NULL if `bytes` is too small to
  * be useful or memory runs out. */
@@ -49,9 +55,15 @@ uint64_t row_cache_ticket(struct row_cache *, uint64_t hash);
 bool row_cache_insert(struct row_cache *, uint64_t ticket, uint64_t hash, const void *key, size_t klen, const char *val,
                       size_t vlen);
 
-/* Only one writer at a time may call the next three functions. row_cache_invalidate removes the keys that the bodies
- * write. */
-void row_cache_invalidate(struct row_cache *, const struct store_body *, size_t n);
+typedef void (*row_cache_grew_fn)(void *arg);
+
+/* Only one writer at a time may call the next three functions, and not during row_cache_evict.
+ *
+ * row_cache_update gives the body's keys their new values, or removes them. It first waits for `readers`. Until it
+ * returns, later readers must find these keys in a memtable, and so never reach the cache. It calls `grew` without a
+ * lock whenever a chunk has become full, so that other caches can shrink in step. */
+void row_cache_update(struct row_cache *, const struct store_body *, struct readers *, row_cache_grew_fn grew,
+                      void *arg);
 /* Stops inserts and removes the keys that the bodies write, or all keys if the bodies are NULL. */
 void row_cache_suspend(struct row_cache *, const struct store_body *, size_t n);
 void row_cache_resume(struct row_cache *);

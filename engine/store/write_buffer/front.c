@@ -166,8 +166,9 @@ static int drain(struct front *f) {
   atomic_fetch_add(&f->sent, 2);
   pthread_mutex_unlock(&f->mu);
   int rc = write_under(f, &body, 1, NULL, 0, &end);
-  if (rc == DW_OK && f->cache) row_cache_invalidate(f->cache, &body, 1); /* before the part ceases to be looked at */
-  scans_forget(f, p);                                                    /* likewise */
+  /* Both caches must be current before readers stop searching this memtable. */
+  if (rc == DW_OK && f->cache) row_cache_update(f->cache, &body, &f->readers, front_row_cache_grew, f);
+  scans_forget(f, p);
   pthread_mutex_lock(&f->mu);
   f->rc = rc;
   if (rc == DW_OK) {

@@ -66,6 +66,9 @@ static inline struct front *front_of(struct store *s) {
 
 void front_moved(struct front *); /* Wakes the waiting threads, and schedules the job if there is work. Requires mu. */
 
+/* Shrinks the other read caches by the row cache's size. Call it without mu. */
+void front_row_cache_grew(void *front);
+
 /* front_read.c: store_ops */
 int front_look(struct store *, const void *key, size_t klen, store_see_fn, void *arg);
 void front_ahead(struct store *, const uint64_t *hashes, size_t n);

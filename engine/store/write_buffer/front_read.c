@@ -14,14 +14,12 @@
 #define ASK_FILES (-1)
 #define SLOW_READ_NS 400000ull /* for faster reads, the hand-over to another thread would cost more than it saves */
 
-/* The engine reads its own metadata only once, so it is not cached. Expiry hints and feed consumers are exceptions. */
 static bool is_for_cache(const struct front *f, const void *key, size_t klen) {
-  const uint8_t *ns = key;
-  return f->cache && klen && (ns_is_database(*ns) || *ns == NS_ELEMENTS || *ns == NS_CONSUMERS || *ns == NS_DEADLINES);
+  return f->cache && klen && row_cache_is_for(*(const uint8_t *)key);
 }
 
 /* Searches the memtables and then the row cache. Returns the result of `see`, DW_NOT_FOUND, or ASK_FILES. The order
- * matters: a record leaves the memtable only after it is in the files and its old value has left the cache. */
+ * matters: a record leaves the memtable only after it is in the files and the cache is up to date. */
 static int look_in_memory(struct front *f, const struct store_point *p, uint64_t hash, const void *key, size_t klen,
                           store_see_fn see, void *arg) {
   struct wal_op op;
@@ -77,16 +75,20 @@ static int see_file(void *arg, const char *val, size_t n) {
   return seen->see(seen->arg, val, n);
 }
 
-/* Handles a newly filled chunk: the row cache may have grown at the expense of the block cache, or may need
- * eviction. */
-static void chunk_full(struct front *f) {
+void front_row_cache_grew(void *front) {
+  struct front *f = front;
   struct store_cache_state state;
-  if (!atomic_exchange(&f->chunk_full, false)) return;
   row_cache_stats(f->cache, &state);
   if (f->range_iters)
     range_iters_set_row_cache_bytes(f->range_iters, state.bytes);
   else
     f->under->ops->cached_in_front(f->under, state.bytes);
+}
+
+/* After a chunk has become full, the row cache may have grown, or may need eviction. */
+static void chunk_full(struct front *f) {
+  if (!atomic_exchange(&f->chunk_full, false)) return;
+  front_row_cache_grew(f);
   pthread_mutex_lock(&f->mu);
   front_moved(f);
   pthread_mutex_unlock(&f->mu);
@@ -207,8 +209,8 @@ int front_prefetch(struct store *s, struct prefetch_set *set, struct prefetch_en
  *
  * Visible memtable entries stay in place until the reader leaves, and later entries are appended after them. The
  * underlying store is unchanged unless `sent` has changed, which happens once per filled memtable and for each write
- * that bypasses the buffer. The row cache is consistent too: wherever it differs from the files, a memtable shadows
- * the key. */
+ * that bypasses the buffer. The row cache is consistent too: it changes a key only while a memtable shadows that key
+ * for every reader. */
 
 bool front_point_begin(struct store *s, struct store_point *p) {
   struct front *f = front_of(s);

@@ -59,13 +59,13 @@ const struct field_spec record_cache_fields[] = {
      *   cache](docs/monitoring/health.md#record-cache-hit-rate) answered. This includes keys that it knew to be
      *   absent. */
     {FIELD(dw_status, record_cache_hits), METRIC_COUNTER, "record_cache_hits_total",
-     "Key reads served from the record cache, which holds recently read keys and values."},
+     "Key reads served from the record cache, which holds recently read or written keys and values."},
     /* @status record_cache_misses (number): The number of reads that missed the record cache and went to the store's
      *   files. A read from the write buffer is neither a hit nor a miss. */
     {FIELD(dw_status, record_cache_misses), METRIC_COUNTER, "record_cache_misses_total",
      "Key reads that missed the record cache and were looked up in the store's table files."},
     {FIELD(dw_status, record_cache_bytes), METRIC_GAUGE, "record_cache_bytes",
-     "Memory used by the record cache, which holds recently read keys and values."},
+     "Memory used by the record cache, which holds recently read or written keys and values."},
     {0}};
 
 /* @rows . */

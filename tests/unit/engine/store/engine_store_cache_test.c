@@ -61,7 +61,8 @@ START_TEST(what_was_brought_is_found_until_it_is_forgotten) {
   keep(ask(other), other, "");
   ck_assert_str_eq(find(key), "1");
   ck_assert_str_eq(find(other), "");
-  row_cache_invalidate(c, &body, 1);
+  row_cache_suspend(c, &body, 1);
+  row_cache_resume(c);
   ck_assert_str_eq(find(key), "-");
   ck_assert_str_eq(find(other), "");
   row_cache_suspend(c, NULL, 0);
@@ -73,19 +74,18 @@ START_TEST(what_was_brought_is_found_until_it_is_forgotten) {
 }
 END_TEST
 
+static void count_growth(void *calls) {
+  ++*(unsigned *)calls;
+}
+
 START_TEST(who_was_overtaken_by_a_write_brings_nothing) {
   struct test_batch b = {0};
-  const char key[] = {NS_USER, 'k', 0}, other[] = {NS_USER, 'o', 0};
+  const char key[] = {NS_USER, 'k', 0};
   struct store_body body = body_of(&b, "k");
   uint64_t ticket = ask(key); /* reads the old one, and then: */
-  row_cache_invalidate(c, &body, 1);
+  row_cache_update(c, &body, &readers, count_growth, &(unsigned){0});
   keep(ticket, key, "old");
-  ck_assert_str_eq(find(key), "-");
-  keep(ask(other), other, "there is something in it");
-  ticket = ask(key);
-  row_cache_invalidate(c, &body, 1);
-  keep(ticket, key, "old");
-  ck_assert_str_eq(find(key), "-");
+  ck_assert_str_eq(find(key), "new");
   ticket = ask(key);
   row_cache_suspend(c, &body, 1);
   keep(ticket, key, "old");
@@ -137,6 +137,103 @@ START_TEST(what_is_read_once_drives_out_nothing) {
   for (unsigned i = 0; i < 4000; i++) snprintf(key, sizeof key, "kept%u", i), after += find(key)[0] != '-';
   ck_assert_uint_gt(before, 1000);
   ck_assert_uint_ge(after, before * 3 / 4);
+}
+END_TEST
+
+/* Writes a key of NS_USER, or deletes it if `val` is NULL. */
+static void update(const char *key, const char *val) {
+  struct test_batch b = {0};
+  if (val)
+    batch_put(&b, key, strlen(key), val, strlen(val));
+  else
+    batch_delete(&b, key, strlen(key));
+  row_cache_update(c, &(struct store_body){b.body.data, b.body.len, b.ops}, &readers, count_growth, &(unsigned){0});
+  batch_free(&b);
+}
+
+static const char user_key[] = {NS_USER, 'k', 0};
+
+START_TEST(a_written_key_is_cached_with_its_newest_value) {
+  static const char *const values[] = {"1", "22", "a value that needs a larger record", "", "3"};
+  for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
+    update("k", values[i]);
+    ck_assert_str_eq(find(user_key), values[i]);
+  }
+  update("k", NULL);
+  ck_assert_str_eq(find(user_key), "-");
+  char too_large[20000] = {0};
+  memset(too_large, 'x', sizeof too_large - 1);
+  update("k", "4");
+  update("k", too_large);
+  ck_assert_str_eq(find(user_key), "-");
+}
+END_TEST
+
+START_TEST(rewriting_a_key_takes_no_more_memory) {
+  struct store_cache_state before, after;
+  update("k", "first");
+  row_cache_stats(c, &before);
+  for (unsigned i = 0; i < LIMIT / 64; i++) update("k", "again");
+  row_cache_stats(c, &after);
+  ck_assert_uint_eq(after.bytes, before.bytes);
+}
+END_TEST
+
+START_TEST(only_writes_of_keys_that_were_read_enter_a_full_cache) {
+  char key[16], val[1000] = {0};
+  memset(val, 'v', sizeof val - 1);
+  update("k", "1");
+  for (unsigned i = 0; i < 2 * LIMIT / sizeof val; i++) {
+    snprintf(key, sizeof key, "%u", i);
+    update(key, val);
+  }
+  ck_assert(!row_cache_needs_eviction(c));
+  ck_assert_str_eq(find(user_key), "1");
+  update("k", "a value that needs a larger record");
+  ck_assert_str_eq(find(user_key), "a value that needs a larger record");
+}
+END_TEST
+
+START_TEST(small_written_records_do_not_take_the_slot_of_another) {
+  char key[16];
+  update("k", "1");
+  for (unsigned i = 0; i < LIMIT / 16; i++) {
+    snprintf(key, sizeof key, "%u", i);
+    update(key, "");
+  }
+  ck_assert_str_eq(find(user_key), "1");
+}
+END_TEST
+
+START_TEST(growth_is_reported_during_a_large_update) {
+  struct test_batch b = {0};
+  const char val[100] = {0};
+  unsigned calls = 0;
+  for (unsigned i = 0; i < LIMIT / 4 / sizeof val; i++) batch_put(&b, &i, sizeof i, val, sizeof val);
+  row_cache_update(c, &(struct store_body){b.body.data, b.body.len, b.ops}, &readers, count_growth, &calls);
+  ck_assert_uint_ge(calls, 8); /* a quarter of 32 chunks */
+  batch_free(&b);
+}
+END_TEST
+
+static void *update_in_place(void *unused) {
+  update("k", "2");
+  return unused;
+}
+
+START_TEST(a_value_stays_unchanged_while_a_reader_uses_it) {
+  const char *val;
+  size_t n;
+  pthread_t writer;
+  update("k", "1");
+  const unsigned ticket = readers_enter(&readers), phase = atomic_load(&readers.phase);
+  ck_assert(row_cache_find(c, ticket / 2, key_hash(user_key, 2), user_key, 2, &val, &n));
+  ck_assert_int_eq(pthread_create(&writer, NULL, update_in_place, NULL), 0);
+  AWAIT("the writer to wait or finish", atomic_load(&readers.phase) != phase || *val != '1');
+  ck_assert_int_eq(*val, '1');
+  readers_leave(&readers, ticket);
+  pthread_join(writer, NULL);
+  ck_assert_str_eq(find(user_key), "2");
 }
 END_TEST
 
@@ -458,6 +555,12 @@ int main(void) {
   tcase_add_test(t, who_was_overtaken_by_a_write_brings_nothing);
   tcase_add_test(t, it_keeps_to_its_limit_and_what_is_asked_for_stays);
   tcase_add_test(t, what_is_read_once_drives_out_nothing);
+  tcase_add_test(t, a_written_key_is_cached_with_its_newest_value);
+  tcase_add_test(t, rewriting_a_key_takes_no_more_memory);
+  tcase_add_test(t, only_writes_of_keys_that_were_read_enter_a_full_cache);
+  tcase_add_test(t, small_written_records_do_not_take_the_slot_of_another);
+  tcase_add_test(t, growth_is_reported_during_a_large_update);
+  tcase_add_test(t, a_value_stays_unchanged_while_a_reader_uses_it);
   tcase_add_test(in_front, no_reader_gets_an_old_value_whichever_way_it_was_written);
   tcase_add_loop_test(in_front, a_cached_scan_sees_a_write_whichever_way_it_was_written, 0, 3);
   tcase_add_test(t, what_a_writer_may_wait_for_does_not_grow_with_the_cache);
