@@ -15,6 +15,7 @@ struct write_source {
   enum write_priority priority; /* a policy can replace it, unless it is bulk */
   uint32_t expected_bytes;      /* of a conditional write, whose operations are not known yet */
   bool has_waited;              /* engine_admits has accepted it, so the write is not refused */
+  uint64_t key_hash;            /* from prefetch_hash, of a key that a conditional write will read; or 0 */
 };
 extern _Thread_local struct write_source write_source_of_thread;
 bool engine_admits_bulk(dw_engine *); /* For work that is meant to wait, which is no sign of overload. Any thread. */

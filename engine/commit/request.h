@@ -46,6 +46,7 @@ struct write_request {
   /* Used by conditional_write.c. */
   write_decide_fn decide; /* determines what to write, just before logging; NULL writes `body` */
   void *plan;             /* the argument of `decide` */
+  uint64_t key_hash;      /* as in struct write_source */
   bool made;              /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
   bool decided;           /* nothing is logged, and `verdict` is the result */
   bool behind_lock;       /* it waits only because an earlier write does (conditional/lock_waits.h) */

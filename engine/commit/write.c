@@ -556,6 +556,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .thread = kind == BODY_FIRST ? NULL : &write_source_of_thread,
                               .priority = write_source_of_thread.priority,
                               .expected_bytes = write_source_of_thread.expected_bytes,
+                              .key_hash = write_source_of_thread.key_hash,
                               .user = write_user(e),
                               .built = taken ? b->built : NULL,
                               .need = need,

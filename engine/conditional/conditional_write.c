@@ -6,6 +6,8 @@
 #include "engine/commit/log_step.h"
 #include "engine/conditional/conditional_write_state.h"
 #include "engine/conditional/key_waits_internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/store/store.h"
 #include "wal/base/status.h"
 
 #define TRACKED_OPS 4096u /* of a long write with more operations, only the keys are tracked */
@@ -198,6 +200,20 @@ static bool pass_group(dw_engine *e, struct conditional_group *t) {
   return t->is_unchanged = true;
 }
 
+/* Fetches the keys of this request and the next ones into the CPU's cache. Returns the number of requests. */
+static size_t prefetch_keys(dw_engine *e, const struct write_request *r) {
+  uint64_t hashes[RECENT_PREFETCH_KEYS];
+  size_t n = 0, requests = 0;
+  for (; r && requests < RECENT_PREFETCH_KEYS; r = r->next, requests++)
+    if (r->key_hash) hashes[n++] = r->key_hash, store_fetch(r->plan);
+  if (n < 2 || !(n = recent_writes_prefetch(e->conditional_writes->logged, hashes, n))) return requests;
+  unsigned ticket;
+  struct store *store = store_enter(e, &ticket);
+  if (store->ops->ahead) store->ops->ahead(store, hashes, n);
+  store_leave(e, ticket);
+  return requests;
+}
+
 /* Writes that have been woken come before the rest of the group. */
 static struct write_request *next_request(dw_engine *e, struct conditional_group *t, bool any_waiting,
                                           struct key_wait **woken) {
@@ -244,7 +260,8 @@ static void decide_group(dw_engine *e, struct conditional_group *t) {
   struct write_request *last_kept = NULL;
   bool any_waiting = x->on && wait_table_in_use(&x->writes);
   if (!any_waiting && pass_group(e, t)) return;
-  while ((r = next_request(e, t, any_waiting, &woken))) {
+  for (size_t prefetched = 0; (r = next_request(e, t, any_waiting, &woken)); prefetched -= prefetched != 0) {
+    if (r->key_hash && !prefetched && !woken && x->on) prefetched = prefetch_keys(e, r);
     if (!any_waiting && only_trigger(e, t) && is_ignored(e, r) && !group_full(&kept, r->body_bytes)) {
       x->partial = true;
       lsn++;

@@ -11,6 +11,7 @@
 #define FIRST_BYTES 16384u
 #define NONE UINT64_MAX
 #define RANGES_COMPARED 64u
+#define PREFETCH_DEPTH 3u
 
 struct recent_writes {
   size_t max_bytes;
@@ -224,6 +225,31 @@ const struct recent_write *recent_writes_find_skipping_deletes(const struct rece
 
 const struct recent_write *recent_writes_find(const struct recent_writes *t, const void *key, size_t klen) {
   return recent_writes_find_skipping_deletes(t, key, klen, UINT64_MAX);
+}
+
+/* Each pass takes one step in every bucket, so that the cache misses overlap. */
+size_t recent_writes_prefetch(const struct recent_writes *t, uint64_t *hashes, size_t n) {
+  const uint64_t *links[RECENT_PREFETCH_KEYS];
+  if (t->first == t->end) return n;
+  for (size_t i = 0; i < n; i++) __builtin_prefetch(links[i] = &t->buckets[wrap(hashes[i], t->cap)]);
+  for (unsigned pass = 0; pass < PREFETCH_DEPTH; pass++) {
+    const struct recent_write *entries[RECENT_PREFETCH_KEYS];
+    size_t left = 0;
+    for (size_t i = 0; i < n; i++) {
+      entries[i] = *links[i] != NONE && *links[i] >= t->first ? change_at(t, *links[i]) : NULL;
+      if (entries[i]) __builtin_prefetch(entries[i]), __builtin_prefetch(&entries[i]->kept);
+    }
+    for (size_t i = 0; i < n; i++) {
+      if (entries[i] && entries[i]->hash == hashes[i]) {
+        store_fetch(bytes_at(t, entries[i]->at));
+      } else {
+        hashes[left] = hashes[i];
+        links[left++] = entries[i] ? &entries[i]->older : links[i];
+      }
+    }
+    n = left;
+  }
+  return n;
 }
 
 size_t recent_writes_count_since(const struct recent_writes *t, dw_lsn since) {

@@ -48,6 +48,11 @@ const struct recent_write *recent_writes_find_skipping_deletes(const struct rece
 const uint8_t *recent_writes_value(const struct recent_writes *,
                                    const struct recent_write *); /* only if `kept` is set */
 
+#define RECENT_PREFETCH_KEYS 16u
+/* Fetches the newest entries for at most that many key hashes into the CPU's cache. Moves the hashes that it has not
+ * found to the front, and returns their number. */
+size_t recent_writes_prefetch(const struct recent_writes *, uint64_t *hashes, size_t n);
+
 size_t recent_writes_count_since(const struct recent_writes *, dw_lsn since); /* the number of entries after `since` */
 /* Returns the i-th newest entry, counting from 0, and its key. The value follows the key if it is kept. Both are
  * valid until the next add. */

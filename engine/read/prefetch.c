@@ -4,6 +4,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/read/read.h"
+#include "wal/base/index/key_hash.h"
 
 bool prefetch_needed(dw_engine *e, const struct prefetch_set *have, uint8_t ns, const void *key, size_t klen) {
   struct read_key k;
@@ -15,6 +16,14 @@ bool prefetch_needed(dw_engine *e, const struct prefetch_set *have, uint8_t ns, 
   const struct prefetch_entry *entry = needed && have ? prefetch_set_find(have, k.internal, klen + 1) : NULL;
   read_key_free(&k);
   return needed && !(entry && entry->loaded);
+}
+
+uint64_t prefetch_hash(uint8_t ns, const void *key, size_t klen) {
+  struct read_key k;
+  if (read_key(&k, ns, key, klen)) return 0;
+  const uint64_t hash = key_hash(k.internal, klen + 1);
+  read_key_free(&k);
+  return hash;
 }
 
 struct prefetch_entry *prefetch_add(struct prefetch_set *set, uint8_t ns, const void *key, size_t klen) {

@@ -14,6 +14,8 @@
 /* Returns true unless the key is in the write buffer, in the row cache or loaded in `have`, which may be NULL. Also
  * returns false for an invalid key. */
 bool prefetch_needed(dw_engine *, const struct prefetch_set *have, uint8_t ns, const void *key, size_t klen);
+/* Returns the hash under which the engine's tables in memory have the key, or 0 for an invalid key. */
+uint64_t prefetch_hash(uint8_t ns, const void *key, size_t klen);
 /* As prefetch_set_add, for a key of this namespace. */
 struct prefetch_entry *prefetch_add(struct prefetch_set *, uint8_t ns, const void *key, size_t klen);
 /* Reads the entry's key. Between memory_reads_begin and memory_reads_end, returns false if that needs the disk. */

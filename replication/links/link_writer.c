@@ -338,7 +338,7 @@ int link_writer_submit(struct link_writer *w) {
   struct policy_lookup hint;
   hint_policy(w, &hint);
   write_source_of_thread = (struct write_source){
-      &w->stream, priority, (uint32_t)least(write->batch.entries.len, (size_t)WRITE_MAX_BYTES), true};
+      &w->stream, priority, (uint32_t)least(write->batch.entries.len, (size_t)WRITE_MAX_BYTES), .has_waited = true};
   if (rc == DW_OK)
     rc = conditional_write_async(w->e, NULL, NULL, &(struct conditional_write){decide, write}, true, completed, write);
   write_source_of_thread = (struct write_source){0};

@@ -310,6 +310,7 @@ void loop_free(struct resp_loop *l) {
   pthread_mutex_destroy(&l->arrivals.mu);
   free(l->arrivals.fds);
   dw_batch_destroy(l->batch);
+  writes_free_spares(l);
   buf_free(&l->spare_in);
   buf_free(&l->spare_wire);
   free(l->encrypted_in);

@@ -53,6 +53,11 @@ struct resp_loop {
   atomic_bool any_killed;
   struct conn_list line; /* connections in BLOCK_ADMISSION */
 
+  struct {
+    struct pending_write *first;
+    unsigned count;
+  } spare_writes; /* finished entries that exec/write.c reuses */
+
   unsigned inflight;                    /* writes that the engine has not completed */
   _Atomic(struct pending_write *) done; /* stack of completed writes, pushed by engine threads */
   atomic_uint in_callback;              /* engine threads that may still use this loop */

@@ -459,7 +459,8 @@ int job_watched(struct job *j, struct write_view *v) {
 }
 
 static int run_commands(struct job *j, struct key_command *e) {
-  struct counter_deltas sums = {.n = 0};
+  struct counter_deltas sums;
+  sums.bytes = sums.n = 0; /* an initializer would also clear its large array */
   e->reply->len = 0;
   e->bytes_needed = 0;
   j->scripts_began_ns = 0;

@@ -19,6 +19,7 @@
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/policy/policy_write.h"
+#include "engine/read/prefetch.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/conn.h"
@@ -42,13 +43,48 @@
 
 /* ---- the queue ----------------------------------------------------------------------------------- */
 
+/* A loop reuses its entries with their small reply buffers. Hundreds are freed at once, which overflows malloc's
+ * thread cache, and the log leader would allocate each reply in another thread's arena. */
+#define SPARE_WRITES_MAX 1024u
+#define SPARE_REPLY_BYTES 256u
+
+/* Returns a cleared entry, or NULL if memory runs out. */
+static struct pending_write *pending_take(struct conn *c) {
+  struct pending_write *p = c->l->spare_writes.first;
+  struct buf reply = {0};
+  if (p) {
+    c->l->spare_writes.first = p->next;
+    c->l->spare_writes.count--;
+    reply = (struct buf){.data = p->reply.data, .cap = p->reply.cap};
+  } else if (!(p = malloc(sizeof *p))) {
+    return NULL;
+  }
+  *p = (struct pending_write){.c = c, .reply = reply};
+  return p;
+}
+
 static void pending_free(struct pending_write *p) {
+  struct resp_loop *l = p->c->l;
   if (p->waiter) waiter_free(p->waiter);
-  buf_free(&p->reply);
   job_free(p->job);
   if (p->loaded) loaded_keys_unref(p->loaded);
   free(p->error);
-  free(p);
+  if (l->spare_writes.count == SPARE_WRITES_MAX || p->reply.cap > SPARE_REPLY_BYTES) {
+    buf_free(&p->reply);
+    free(p);
+    return;
+  }
+  p->next = l->spare_writes.first;
+  l->spare_writes.first = p;
+  l->spare_writes.count++;
+}
+
+void writes_free_spares(struct resp_loop *l) {
+  for (struct pending_write *p; (p = l->spare_writes.first);) {
+    l->spare_writes.first = p->next;
+    buf_free(&p->reply);
+    free(p);
+  }
 }
 
 void queue_append(struct conn *c, struct pending_write *p) {
@@ -61,23 +97,23 @@ void queue_append(struct conn *c, struct pending_write *p) {
 }
 
 void queue_reply(struct conn *c, struct buf *reply) {
-  struct pending_write *p = calloc(1, sizeof *p);
+  struct pending_write *p = pending_take(c);
   if (!p) {
     buf_free(reply);
     conn_drop(c);
     return;
   }
-  p->c = c;
   p->done = true;
+  buf_free(&p->reply);
   p->reply = *reply;
   *reply = (struct buf){0};
   queue_append(c, p);
 }
 
 int queue_message(struct conn *c, const struct pubsub_item *m) {
-  struct pending_write *p = malloc(sizeof *p);
+  struct pending_write *p = pending_take(c);
   if (!p) return dw_fail_nomem(sizeof *p);
-  *p = (struct pending_write){.c = c, .done = true, .publishes = true};
+  p->done = p->publishes = true;
   int rc = pubsub_item_put(&p->reply, m);
   if (rc == DW_OK) rc = buf_append(&p->reply, &c->pubsub.id, sizeof c->pubsub.id);
   if (rc)
@@ -250,6 +286,8 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
   write_user_set(auth_user_id(c));
   write_source_of_thread = admission_source(c, p->bytes);
+  if (rc == DW_OK && kind == SEND_JOB && c->current.spec->first_key == 1 && p->job->begin[p->job->count] > 1)
+    write_source_of_thread.key_hash = prefetch_hash(database_ns(c->db), p->job->argv[1], p->job->argl[1]);
   if (kind == SEND_STEP)
     rc = send_step(c, p);
   else if (rc == DW_OK && (rc = admission_charge_user(c)) == DW_OK)
@@ -281,12 +319,11 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
 
 /* What one needs to know of the write; NULL: no memory, which is said. */
 static struct pending_write *pending_create(struct conn *c, const struct cmd *cmd, size_t bytes) {
-  struct pending_write *p = calloc(1, sizeof *p);
+  struct pending_write *p = pending_take(c);
   if (!p) {
     conn_error(c, "OOM out of memory; nothing was written");
     return NULL;
   }
-  p->c = c;
   p->proto = c->proto;
   p->bytes = bytes;
   p->token = c->tokens.current;

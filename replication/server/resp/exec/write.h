@@ -70,7 +70,8 @@ enum handled write_pairs(struct conn *, const struct cmd *, size_t pairs);
 enum handled write_until(struct conn *, const struct cmd *, size_t val, uint64_t deadline_ms);
 /* Runs the job in log order and takes ownership of it. Call admission_request first. */
 void write_job(struct conn *, struct job *, const struct cmd *, size_t bytes);
-void writes_completed(struct resp_loop *); /* call after a wake-up */
+void writes_completed(struct resp_loop *);   /* call after a wake-up */
+void writes_free_spares(struct resp_loop *); /* call when the loop has ended */
 
 dw_batch *batch_take(struct resp_loop *); /* returns the loop's reusable batch, emptied; NULL: out of memory */
 void batch_done(struct resp_loop *);      /* frees that batch; call after a large write */

@@ -19,6 +19,7 @@
 #include "replication/server/resp/io/io_pool.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
+#include "wal/base/minmax.h"
 
 #define AHEAD_COMMANDS 256u /* the most commands of a pipeline to look at */
 #define AHEAD_KEYS 256u     /* looking ahead ends when the set has this many keys */
@@ -52,7 +53,7 @@ const struct prefetch_set *loaded_keys_set(const struct loaded_keys *k) {
 
 void cold_keys_discard(struct conn *c) {
   loaded_keys_unref(c->prefetch.keys);
-  c->prefetch = (struct conn_prefetch){.bytes = c->prefetch.bytes};
+  c->prefetch = (struct conn_prefetch){.bytes = c->prefetch.bytes, .looked_ahead = c->prefetch.looked_ahead};
 }
 
 void cold_keys_command_ended(struct conn *c) {
@@ -112,26 +113,54 @@ static void collect_job(struct collector *k, const struct job *j) {
   }
 }
 
-/* Collects the keys of the commands that follow the current one in the input. Returns the number of commands seen,
- * including the current one. */
-static unsigned collect_pipeline(struct collector *k) {
-  const struct conn_input *in = &k->c->input;
+/* The commands that follow the current one in a connection's input. Free `parser` after use. */
+struct following {
+  struct slice rest;
   struct resp_parser parser;
+  const uint8_t *argv[AHEAD_ARGS];
+  size_t argl[AHEAD_ARGS];
+};
+
+static void following_begin(struct following *f, const struct conn_input *in, size_t max_bytes) {
+  const size_t at = least(in->used + in->parsed_bytes, in->buf.len);
+  f->rest = (struct slice){in->buf.data + at, least(in->buf.len - at, max_bytes)};
+  resp_parser_init(&f->parser);
+}
+
+static bool following_next(struct following *f, struct cmd *cmd) {
+  size_t used;
+  const char *error;
+  if (!f->rest.n || resp_parse(&f->parser, f->rest.data, f->rest.n, &used, &error) != RESP_COMMAND) return false;
+  if (!f->parser.argc || f->parser.argc > AHEAD_ARGS) return false;
+  for (size_t i = 0; i < f->parser.argc; i++) f->argv[i] = resp_arg_at(&f->parser, f->rest.data, i, &f->argl[i]);
+  *cmd = (struct cmd){f->parser.argc, f->argv, f->argl};
+  f->rest = (struct slice){f->rest.data + used, f->rest.n - used};
+  return true;
+}
+
+/* Collects the keys of the following commands. Returns the number of commands seen, including the current one. */
+static unsigned collect_pipeline(struct collector *k) {
+  struct following f;
   unsigned commands = 1;
-  size_t at = in->used + in->parsed_bytes;
-  resp_parser_init(&parser);
-  for (; at < in->buf.len && commands < AHEAD_COMMANDS && k->set->count < AHEAD_KEYS; commands++) {
-    const uint8_t *argv[AHEAD_ARGS];
-    size_t argl[AHEAD_ARGS], used;
-    const char *error;
-    if (resp_parse(&parser, in->buf.data + at, in->buf.len - at, &used, &error) != RESP_COMMAND) break;
-    if (!parser.argc || parser.argc > AHEAD_ARGS) break;
-    for (size_t i = 0; i < parser.argc; i++) argv[i] = resp_arg_at(&parser, in->buf.data + at, i, &argl[i]);
-    collect_next(k, &(struct cmd){parser.argc, argv, argl});
-    at += used;
-  }
-  resp_parser_free(&parser);
+  following_begin(&f, &k->c->input, SIZE_MAX);
+  for (struct cmd cmd; commands < AHEAD_COMMANDS && k->set->count < AHEAD_KEYS && following_next(&f, &cmd); commands++)
+    collect_next(k, &cmd);
+  resp_parser_free(&f.parser);
   return commands;
+}
+
+/* Even a key in memory is rarely in the CPU's cache. This lets the cache misses of a pipeline overlap, assuming that
+ * each command's first argument is its key. It stops at an inline command, whose arguments the next one overwrites. */
+static void look_ahead(struct conn *c, const struct cmd *current) {
+  struct engine_key keys[LOOK_AHEAD] = {{current->argv[1], current->argl[1]}};
+  struct following f;
+  unsigned n = 1;
+  following_begin(&f, &c->input, IN_CHUNK / 4);
+  for (struct cmd cmd; n < LOOK_AHEAD && following_next(&f, &cmd) && cmd.argc > 1 && !f.parser.is_inline; n++)
+    keys[n] = (struct engine_key){cmd.argv[1], cmd.argl[1]};
+  engine_look_ahead(c->s->e, database_ns(c->db), keys, n);
+  resp_parser_free(&f.parser);
+  c->prefetch.looked_ahead = n - 1;
 }
 
 /* ---- loading them ---------------------------------------------------------------------------------- */
@@ -209,6 +238,10 @@ static bool before(struct conn *c, const struct cmd *cmd, const struct job *j) {
 bool cold_keys_before(struct conn *c, const struct cmd *cmd) {
   const struct cmd_spec *spec = c->current.spec;
   const bool one_key = spec->first_key == 1 && spec->last_key == 1 && !c->tokens.current.source;
+  if (c->prefetch.looked_ahead)
+    c->prefetch.looked_ahead--;
+  else if (one_key && c->input.used + c->input.parsed_bytes < c->input.buf.len)
+    look_ahead(c, cmd);
   if (one_key && !prefetch_needed(c->s->e, NULL, database_ns(c->db), cmd->argv[1], cmd->argl[1]))
     return false; /* a shortcut for the usual case */
   return before(c, cmd, NULL);

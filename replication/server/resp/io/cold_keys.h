@@ -19,6 +19,7 @@ struct conn_prefetch {
   struct loaded_keys *keys;       /* NULL: none */
   const struct prefetch_set *set; /* the content of `keys`, for memory_reads_begin; may be NULL */
   unsigned commands;              /* the number of commands, from the current one on, that `keys` is for */
+  unsigned looked_ahead;          /* this many following commands have their keys in the CPU's cache */
   uint64_t begun_ns;              /* when the current command began, if it has waited; otherwise 0 */
   size_t bytes;                   /* the memory of all loaded_keys of the connection */
 };

@@ -189,6 +189,13 @@ START_TEST(test_cold_keys_are_read_together_and_once_while_others_are_served) {
 }
 END_TEST
 
+/* The parser keeps an inline command's arguments in a buffer that the next command replaces. */
+START_TEST(test_looking_ahead_keeps_no_pointer_into_an_inline_command) {
+  start(true);
+  talk(fd, "INCR a\r\nINCR b\r\nINCR a-key-that-needs-a-larger-buffer\r\n", ":1\r\n:1\r\n:1\r\n");
+}
+END_TEST
+
 START_TEST(test_a_prefetched_value_does_not_hide_a_later_write) {
   start(false);
   hold_disk(true);
@@ -428,6 +435,7 @@ int main(void) {
   tcase_set_timeout(t, 90 * PATIENCE);
   tcase_add_checked_fixture(t, NULL, teardown);
   tcase_add_loop_test(t, test_cold_keys_are_read_together_and_once_while_others_are_served, 0, CASES + 2);
+  tcase_add_test(t, test_looking_ahead_keeps_no_pointer_into_an_inline_command);
   tcase_add_test(t, test_a_prefetched_value_does_not_hide_a_later_write);
   tcase_add_test(t, test_scan_does_not_block_the_loop);
   tcase_add_test(t, test_the_number_of_reads_in_flight_is_limited);
