@@ -105,7 +105,7 @@ targets_of() {
     sim.*) name=dw_sim ;;
     integration.*_test) name=${name#*.} && targets+=("${programs[@]}") ;;
     *_test | unit.mutants_*) name=${name#*.} ;;
-    integration.* | clients.* | operations.* | demo.*) name=dw_script_programs ;;
+    integration.* | instructions* | clients.* | operations.* | demo.*) name=dw_script_programs ;;
     *) return 0 ;;
     esac
     grep -qxF "$name" <<<"$known" || return 0
