@@ -41,13 +41,15 @@ DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
 
 /* Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up.
  * Payments and sales that only they know of can then be made again. Unlike dw_merge_forget, it affects only this
- * cluster, and a later recovery waits for that cluster again. Errors: DW_NOT_FOUND if the name is of neither kind. */
+ * cluster, and a later recovery waits for that cluster again. The cluster's own name ends its wait for the first link
+ * of `home` and `bounded` keys. Errors: DW_NOT_FOUND if the name is of no such kind. */
 DW_API int dw_merge_stop_waiting(dw_engine *, const char *name);
 
-/* Declares which incarnation (dw_merge_status) is the cluster with this name. Call it in one of the other clusters; the
- * links pass it on. All clusters then refuse every other incarnation of that name, whose unsent writes are lost. Call
- * it also in an empty replacement, after naming it and before adding its links. That cluster then neither acts as a
- * home nor sells stock until it has caught up. Errors: DW_INVALID, and DW_NOT_FOUND for an unknown name. */
+/* Declares which incarnation (dw_merge_status) is the cluster with this name. Call it in another cluster; the
+ * links of accepted clusters pass it on. All clusters then refuse every other incarnation of that name, whose unsent
+ * writes are lost. Call it also in an empty replacement, after naming it and before adding its links. That cluster then
+ * neither acts as a home nor sells stock until it has caught up. Errors: DW_INVALID, and DW_NOT_FOUND for an unknown
+ * name. */
 DW_API int dw_merge_replace(dw_engine *, const char *name, uint64_t incarnation);
 
 /* Stops sharing the keys that begin with the prefix. They stay, and accept every command again. This cluster then

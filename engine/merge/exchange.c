@@ -110,6 +110,8 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   out->awaits_others = false;
   for (size_t i = 0; i < p.count; i++) out->awaits_others |= recovery_awaits_others(e, s, slice_of_bytes(p.at[i]));
   out->incarnation = s->recovery.incarnation;
+  out->has_rights = merge_has_rights(s, s->cluster);
+  out->has_keys_of_lost_link = lost_links_bring_keys(s);
   out->has_restored_rights = merge_has_restored_rights(s);
   int rc = buf_append(&out->origin, bytes, sizeof bytes);
   if (rc == DW_OK) rc = merge_row_encode(&own, &out->progress);
@@ -298,7 +300,8 @@ int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefix
     linked.holder = first_lost_lsn ? write_view_lsn(v) : 0;
     linked.origin.id = first_lost_lsn;
     m->trigger->loaded = false;
-    rc = merge_rows_add(settings, &linked);
+    rc = lost_links_note_link(m, out, row_prefix(&linked));
+    if (rc == DW_OK) rc = merge_rows_add(settings, &linked);
   }
   if (rc || settings->count == before) return rc;
   const struct merge_row name = name_row(&m->state); /* a restore may change the id from which the default comes */

@@ -46,10 +46,12 @@ struct merge_summary {
   struct buf skipped;                 /* the deletes that this cluster has, but its log does not */
   struct buf support;                 /* changes when the source must see a new HELLO for merge_note_puller */
   uint64_t incarnation;
+  bool has_rights; /* the cluster is a home, a seller or the resolver of linked keys */
   bool has_restored_rights;
-  bool awaits_others;  /* another cluster may have writes that this one has lost */
-  uint64_t relations;  /* a hash of its direct pullers and of the replacements that it has accepted */
-  uint64_t rules_hash; /* a hash that changes when a prefix gets another home, or a rule of another family */
+  bool has_keys_of_lost_link; /* and those keys may be from before an earlier link of theirs */
+  bool awaits_others;         /* another cluster may have writes that this one has lost */
+  uint64_t relations;         /* a hash of its direct pullers and of the replacements that it has accepted */
+  uint64_t rules_hash;        /* a hash that changes when a prefix gets another home, or a rule of another family */
 };
 /* Replaces the summary with the cluster's state at the snapshot, within the prefixes. Returns DW_NOT_FOUND, with a
  * message for the operator, unless the prefixes are linked and all of their keys have records. The name and the
@@ -192,9 +194,19 @@ struct merge_source {
   struct merge_origin_bytes origin;
   uint64_t incarnation; /* 0 for an older release */
   bool has_restored_rights;
-  bool succeeds; /* the link has pulled from an earlier incarnation at the same addresses */
+  bool has_rights, has_keys_of_lost_link; /* as in its summary */
+  bool succeeds;                          /* the link has pulled from an earlier incarnation at the same addresses */
+  bool may_be_twin;                       /* from merge_may_be_twin, in the source; false for an older release */
+  bool has_replaced_puller;               /* from merge_find_replacement, in the source */
 };
 int merge_check_source(struct write_view *, dw_batch *out, const struct merge_source *);
+/* Call it in the first write of each connection, before the progress. */
+int merge_note_connection(struct write_view *, dw_batch *out, const struct merge_source *);
+/* Returns false if only forced promotions lead from the incarnation that the puller knows to the present one. `cluster`
+ * is this one, and `prefix` is any of the link's. Takes the engine's mutex. */
+bool merge_may_be_twin(dw_engine *, const struct merge_filter *puller, uint64_t cluster, dw_bytes prefix);
+/* Sets *found if the cluster of the progress has accepted a replacement of that incarnation. Errors: DW_CORRUPT. */
+int merge_find_replacement(dw_bytes progress, uint64_t cluster, uint64_t incarnation, dw_bytes prefix, bool *found);
 /* Stores the receipts of a merge_content if the source does not pull from this cluster. The source may lose those
  * writes before it has sent their progress. It also stores merge_latest_token_ms. Call it after
  * merge_incoming_progress. */

@@ -13,13 +13,6 @@ static bool is_home(const struct merge_state *s, struct merge_rule rule) {
   return rule.kind == MERGE_HOME && rule.cluster == s->cluster;
 }
 
-static bool links_part_of(const struct merge_state *s, struct slice prefix) {
-  EACH_ROW(r, &s->settings, ROW_LINKED) {
-    if (prefixes_overlap(prefix, row_prefix(r))) return true;
-  }
-  return false;
-}
-
 /* Returns true if the keys, which begin with the prefix, take their rule from a longer one. */
 static bool has_longer_rule(const struct merge_state *s, struct slice keys, struct slice prefix) {
   const struct merge_row *rule = merge_rows_match(&s->settings, ROW_RULE, keys);
@@ -145,7 +138,7 @@ bool home_withholds_move(const struct merge_state *s, const struct merge_row *ru
 
 /* A source never hears whether its puller has become the home. */
 bool home_is_worth_forcing(const struct merge_state *s, const struct merge_row *rule) {
-  return (is_home(s, rule->rule) && links_part_of(s, row_prefix(rule))) || home_withholds_move(s, rule);
+  return (is_home(s, rule->rule) && merge_links_part_of(s, row_prefix(rule))) || home_withholds_move(s, rule);
 }
 
 /* If a failover lost the change, the old and the new home would both take writes. */
@@ -250,7 +243,7 @@ int home_change_rule(struct merge *m, struct write_view *v, dw_batch *out, const
   const struct slice prefix = slice_of_bytes(change->prefix);
   const struct merge_rule after = rule ? rule->rule : merge_outer_rule(s, prefix);
   const bool was_home = is_home(s, merge_rule_of(s, prefix)), is_forced = change->flags & DW_MERGE_FORCE;
-  if (!links_part_of(s, prefix)) return DW_OK;
+  if (!merge_links_part_of(s, prefix)) return DW_OK;
   bool changed = was_home && !is_home(s, after);
   int rc = changed && !is_forced ? hand_over(m, v, prefix, after) : DW_OK;
   if (rc || change->flags & DW_MERGE_DRY_RUN) return rc;

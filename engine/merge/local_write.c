@@ -18,19 +18,20 @@ static bool confirms_linked_reservation(const struct merge_state *s, const struc
          merge_is_linked(s, *key);
 }
 
-static bool touches(const dw_engine *e, const uint8_t *body, size_t n) {
-  const struct merge *m = merge_of(e);
-  struct wal_op op;
-  for (size_t at = 0; m->state.any_linked && at < n && body_next_op(body, n, &at, &op) == DW_OK;)
-    if (ns_is_database(op.key[0])
-            ? op.type == OP_DELETE_RANGE || merge_is_linked(&m->state, (struct slice){op.key + 1, op.klen - 1})
-            : confirms_linked_reservation(&m->state, &op, &(struct slice){0}))
-      return true;
-  return false;
+static bool has_key(const dw_engine *e, const uint8_t *key, size_t klen) {
+  const struct merge_state *s = &merge_of(e)->state;
+  return merge_is_linked(s, (struct slice){key, klen}) || recovery_may_lack_link(s, (struct slice){key, klen});
 }
 
-static bool has_key(const dw_engine *e, const uint8_t *key, size_t klen) {
-  return merge_is_linked(&merge_of(e)->state, (struct slice){key, klen});
+static bool touches(const dw_engine *e, const uint8_t *body, size_t n) {
+  const struct merge_state *s = &merge_of(e)->state;
+  struct wal_op op;
+  if (!s->any_linked && !s->recovery.lacks_link) return false;
+  for (size_t at = 0; at < n && body_next_op(body, n, &at, &op) == DW_OK;)
+    if (ns_is_database(op.key[0]) ? op.type == OP_DELETE_RANGE || has_key(e, op.key + 1, op.klen - 1)
+                                  : confirms_linked_reservation(s, &op, &(struct slice){0}))
+      return true;
+  return false;
 }
 
 static bool has_elements(const dw_engine *e, const uint8_t *key, size_t klen) {
@@ -69,10 +70,17 @@ static int check_waiting(struct write_view *v, const void *key, size_t klen) {
 static int check_may_write(struct local *l, struct slice key) {
   const struct merge_state *s = &l->m->state;
   int rc = check_home(s, key);
-  if (rc || !(recovery_is_unfinished(s) || s->has_new_home)) return rc;
+  if (rc || !(recovery_is_unfinished(s) || s->recovery.lacks_link || s->has_new_home || l->m->first_link_due_ns))
+    return rc;
   if (merge_rule_of(s, key).kind != MERGE_HOME || write_view_locking(l->view)->releases) return DW_OK;
   rc = recovery_check(l->m, key, "write as a home");
+  if (rc == DW_OK) rc = recovery_await_connection(l->m, l->view, key);
   return rc ? rc : home_await_others(l->m, l->view, key);
+}
+
+static int check_unlinked_key(const struct merge *m, struct write_view *v, struct slice key) {
+  const bool waits = recovery_may_lack_link(&m->state, key) && !write_view_locking(v)->releases;
+  return waits ? recovery_check(m, key, "write the key") : DW_OK;
 }
 
 /* A TTL would count from the time of the backup, so the other clusters would delete the key early. */
@@ -99,6 +107,7 @@ int local_check_increment(const struct merge_state *s, struct slice key, bool is
 static int check_key_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
   const struct merge *m = merge_of(write_view_engine(v));
   const struct slice name = {key, klen};
+  if (!merge_is_linked(&m->state, name)) return check_unlinked_key(m, v, name);
   int rc = check_home(&m->state, name);
   if (rc == DW_OK) rc = local_check_increment(&m->state, name, is_fraction);
   return rc ? rc : recovery_check(m, name, is_fraction ? "write as a home" : "refund a reservation");
@@ -181,7 +190,7 @@ static int put_string(struct local *l, const struct merge_key *k, const struct c
 static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete_reason reason) {
   const struct merge_state *s = &l->m->state;
   const struct merge_key k = {.database = database_of_ns(ns), .key = key};
-  if (!merge_is_linked(s, key)) return DW_OK;
+  if (!merge_is_linked(s, key)) return reason == DELETE_REQUESTED ? check_unlinked_key(l->m, l->view, key) : DW_OK;
   if (reason == DELETE_EVICTED) return dw_fail(DW_CONFLICT, "a key that was chosen for eviction is now linked");
   int rc = reason == DELETE_EXPIRED ? check_home(s, key) : check_may_write(l, key);
   if (rc) return reason == DELETE_EXPIRED ? DW_OK : rc; /* the home's own delete will arrive */
@@ -241,7 +250,7 @@ static int apply_change(struct local *l, const struct wal_commit *commit, const 
   if (c->kind == CHANGE_KEY_DELETED) return delete_key(l, c->ns, c->key, delete_reason_of(commit, c->index));
   if (c->kind == CHANGE_COLLECTION && c->emptied) return delete_key(l, c->ns, c->key, DELETE_REQUESTED);
   int rc = c->kind == CHANGE_COLLECTION && c->old_ns ? delete_key(l, c->old_ns, c->old_key, DELETE_REQUESTED) : DW_OK;
-  if (rc || !merge_is_linked(s, c->key)) return rc;
+  if (rc || !merge_is_linked(s, c->key)) return rc ? rc : check_unlinked_key(l->m, l->view, c->key);
   if ((rc = check_may_write(l, c->key)) || (rc = merge_check_value(s, c->key, &c->head, NULL))) return rc;
   if ((rc = check_clock_runs(l, c))) return rc;
   const struct merge_key k = {.database = database_of_ns(c->ns), .key = c->key};

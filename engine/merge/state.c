@@ -140,6 +140,10 @@ static int read_at_point(struct engine_point *point, void *reading) {
   return read_stored(&(struct keyspace){.point = point}, reading);
 }
 
+static void note_first_byte(struct merge_state *s, const struct merge_row *r) {
+  memset(s->first_bytes + (r->prefix_n ? r->prefix[0] : 0), true, r->prefix_n ? 1 : sizeof s->first_bytes);
+}
+
 /* rc is the result of read_stored. */
 static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   struct merge_state *s = reading->state;
@@ -158,8 +162,11 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
   EACH_ROW(r, &s->settings, ROW_LINKED) {
-    memset(s->first_bytes + (r->prefix_n ? r->prefix[0] : 0), true, r->prefix_n ? 1 : sizeof s->first_bytes);
+    note_first_byte(s, r);
     s->any_linked = true;
+  }
+  EACH_ROW(r, &s->settings, ROW_RULE) {
+    if (s->recovery.lacks_link) note_first_byte(s, r);
   }
   return rc;
 }
@@ -225,6 +232,9 @@ int merge_prepare(struct write_view *v) {
     m->epoch_start = START_WITHOUT_PROMOTION;
     if (epochs.promotion && epochs.promotion == epochs.restart)
       m->epoch_start = cluster_time_is_continued(m->engine) ? START_IN_SUCCESSION : START_BY_TAKEOVER;
+    const bool may_be_replaced =
+        m->epoch_start != START_IN_SUCCESSION && m->state.pulls && recovery_knows_other_cluster(&m->state);
+    m->first_link_due_ns = may_be_replaced ? engine_mono_ns(m->engine) + CONTACT_NS : 0;
   }
   m->origin = origin;
   m->marked_lsn = 0;
@@ -291,6 +301,7 @@ int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK) rc = write_view_await_matching(v, breaks_lock, &m->state);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
   if (rc == DW_OK) rc = recovery_note_owner(m, out);
+  if (rc == DW_OK) rc = lost_links_note_settings(m, out);
   if (rc) return rc;
   merge_upkeep_settings_changed(m, write_view_lsn(v));
   key_waits_wake_writes(m->engine); /* the home of their keys may have changed */

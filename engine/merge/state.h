@@ -32,8 +32,8 @@ enum merge_row_kind {
   ROW_DROPPED_TIME = 'z', /* `number` is the dropped_time of merge_writer */
   ROW_UPGRADED = 'u',     /* all nodes of `holder` support extended records (support.c) */
   ROW_PULLER = 'p',       /* `holder`, called `name`, has pulled `prefix` from some cluster */
-  /* `holder` knows the cluster of `origin` by the incarnation `origin.id`. The greatest `number` holds (recovery/)
-   */
+  /* `holder` knows the cluster of `origin` by the incarnation `origin.id`. The greatest `number` holds.
+   * `rule.cluster` is 1 if a link has accepted it because it had no rights (recovery/). */
   ROW_INCARNATION = 'i',
   /* `holder` pulls `prefix` directly from the cluster of `origin`. Unless `origin.id` is 0, that incarnation has all
    * that `holder` got from that cluster. An odd `number` revokes that (recovery/pullers.c). */
@@ -57,6 +57,9 @@ enum merge_row_kind {
   ROW_ENDED_HOME = 'E',  /* a copy of a `home` rule that has moved, until its prefix gets the next one */
   ROW_MOST_MOVES = 'M',  /* `number` is the highest home_most_moves that another cluster has reported */
   ROW_CLOCK_LEAD = 'A',  /* `number` is the merge_lead_ms that was stored last */
+  ROW_REPLACED = 'X',    /* `holder` has accepted a replacement of this cluster, and its progress is still on the way */
+  ROW_KNOWS_LINKS = 'K', /* the incarnation `number` has lost no link of `home` or `bounded` keys (recovery/) */
+  ROW_LINKED_LATE = 'N', /* a later incarnation has linked `prefix`, and no link for it has caught up */
   ROW_LEFT = 'g',        /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
@@ -156,6 +159,7 @@ struct merge_recovery {
   bool is_needed;      /* stock must wait */
   bool is_catching_up; /* so must the other rights */
   bool awaits_puller;  /* a right waits for a cluster that pulls from this one, whatever the last two say */
+  bool lacks_link;     /* see lost_links_are_possible */
   uint64_t incarnation;
   bool has_gap;     /* this incarnation is not the cluster's first */
   bool is_replaced; /* the other clusters know another incarnation by this name */
@@ -176,7 +180,7 @@ struct merge_state {
   struct merge_origin marked; /* the origin of the last local write to a linked key */
   uint64_t dropped_time;
   struct token_times token_times;
-  bool first_bytes[256]; /* those with which a linked key can begin */
+  bool first_bytes[256]; /* those with which a key can begin that is linked, or may have been */
   bool any_linked;
   bool pulls;        /* it has a link */
   bool has_new_home; /* the progress has a ROW_NEW_HOME */
@@ -195,6 +199,13 @@ struct merge_origin merge_origin_of(dw_engine *, uint64_t cluster, uint64_t epoc
 
 static inline bool merge_is_linked(const struct merge_state *s, struct slice key) {
   return key.n && s->first_bytes[key.data[0]] && merge_rows_match(&s->settings, ROW_LINKED, key);
+}
+
+static inline bool merge_links_part_of(const struct merge_state *s, struct slice prefix) {
+  EACH_ROW(r, &s->settings, ROW_LINKED) {
+    if (prefixes_overlap(prefix, row_prefix(r))) return true;
+  }
+  return false;
 }
 
 static inline bool merge_is_of_other_cluster(const struct merge_state *s, const struct merge_row *r) {
@@ -232,6 +243,7 @@ struct merge {
   uint64_t epoch_began_ms;      /* in the leader: when `origin` began, since the Unix epoch */
   enum epoch_start epoch_start; /* in the leader */
   dw_lsn marked_lsn;            /* of its last write since `state` was read, or 0 */
+  uint64_t first_link_due_ns;   /* rights wait until then for a link to connect, or 0 */
   uint64_t sale_waited_ns;      /* when a sale last began or went on to wait for stock */
   bool warned_of_reservations;
   bool wrote;                    /* the current write has used its dot */
@@ -425,12 +437,16 @@ int merge_add_receipts(struct buf *receipts, const struct merge_record *); /* se
 
 /* ---- recovery/incarnations.c ----------------------------------------------------------------------- */
 
+uint64_t merge_incarnation_of(struct hash128 cluster_id, uint64_t gap_epoch);
+/* Returns true if the rules make the cluster a home, a seller or the resolver of linked keys. */
+bool merge_has_rights(const struct merge_state *, uint64_t cluster);
 /* Returns the incarnation by which the holder knows the cluster, as far as the key is concerned, or 0. */
 uint64_t merge_known_incarnation(const struct merge_rows *progress, uint64_t holder, uint64_t cluster,
                                  struct slice key);
 /* Returns true if the holder has known the incarnation, and has since accepted a replacement. */
 bool merge_was_replaced(const struct merge_rows *progress, uint64_t holder, struct merge_origin incarnation,
                         struct slice key);
+bool merge_knows_other_incarnation(const struct merge_rows *progress, struct merge_origin incarnation);
 uint64_t merge_replacements_hash(const struct merge_state *); /* of those that this cluster has accepted */
 /* These set *changed if the caller must save the progress. */
 int merge_learn_incarnation(struct merge *, const struct merge_row *, bool *changed);

@@ -90,7 +90,7 @@ static int add_name(struct buf *list, const char *name) {
 static int list_awaited(dw_engine *e, const struct merge_state *s, struct buf *list) {
   const dw_lsn loss = recovery_last_possible_loss(e);
   struct merge_rows listed = {0};
-  int rc = DW_OK;
+  int rc = s->recovery.lacks_link ? add_name(list, s->name) : DW_OK;
   for (size_t i = 0; rc == DW_OK && i < s->progress.count; i++) {
     const struct merge_row *r = &s->progress.at[i];
     bool is_new = false;

@@ -33,6 +33,7 @@ int merge_begin_on_worker(struct write_view *v, struct merge **out) {
                              .engine = e,
                              .origin = leader->origin,
                              .clock = leader->clock,
+                             .first_link_due_ns = leader->first_link_due_ns,
                              .pending_lsn = UNREACHED_LSN,
                              .tasks = leader->tasks},
                        .trigger.loaded = true};

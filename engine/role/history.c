@@ -25,6 +25,16 @@ dw_history history_get(dw_engine *e) {
                       .gap_ms = gap.wall_ns / 1000000};
 }
 
+dw_history_gap history_gap_before(dw_engine *e, uint64_t *epoch) {
+  struct epoch_record found = {0};
+  engine_lock(e);
+  for (size_t i = 0; i < e->epochs.count; i++)
+    if (e->epochs.records[i].gap && e->epochs.records[i].epoch < *epoch) found = e->epochs.records[i];
+  engine_unlock(e);
+  *epoch = found.epoch;
+  return (dw_history_gap)found.gap;
+}
+
 bool history_unverified(dw_engine *e) {
   return e->history.unverified;
 }

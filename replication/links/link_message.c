@@ -16,10 +16,10 @@ struct field {
   NUMBER(position.history[1]), NUMBER(position.history[2]), NUMBER(position.history[3])
 #define TIME NUMBER(time.ms), NUMBER(time.hops), NUMBER(time.own_ms)
 
-static const struct field layouts[LINK_COMPRESSED + 1][20] = {
+static const struct field layouts[LINK_COMPRESSED + 1][21] = {
     [LINK_HELLO] = {NUMBER(version), NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(prefixes),
                     BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency), BYTES(wanted), BYTES(direct),
-                    NUMBER(time.own_ms)},
+                    NUMBER(time.own_ms), NUMBER(incarnation)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
     [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION,
                       BYTES(history), TIME, BYTES(disagreement), NUMBER(incarnation), NUMBER(latest_token_ms)},

@@ -19,7 +19,7 @@
 enum link_message_type {
   /* From the puller */
   LINK_HELLO = 1, /* version flags cluster name origin prefixes rules progress position bytes_per_s residency
-                   * [wanted direct] */
+                   * [wanted direct [time.own_ms [incarnation]]] */
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
@@ -47,8 +47,13 @@ enum link_flags {
   LINK_RESTORED_RIGHTS = 512, /* WELCOME: see struct merge_source */
   LINK_TAKES_PIECES = 1024,   /* HELLO: the puller accepts LINK_PIECE_KEY */
   LINK_COMPARES_PART =
-      2048,                 /* HELLO: LINK_ACCEPTS_PART also holds for a snapshot, which then ends without a position */
-  LINK_AWAITS_OTHERS = 4096 /* HELLO: see struct merge_summary */
+      2048, /* HELLO: LINK_ACCEPTS_PART also holds for a snapshot, which then ends without a position */
+  LINK_AWAITS_OTHERS = 4096, /* HELLO: see struct merge_summary */
+  /* WELCOME: see struct merge_source */
+  LINK_HAS_RIGHTS = 8192,
+  LINK_MAY_BE_TWIN = 16384,
+  LINK_KEYS_OF_LOST_LINK = 32768,
+  LINK_PULLER_REPLACED = 65536
 };
 
 /* A decoded message points into its bytes. Fields that its type does not have are zero. */
@@ -65,7 +70,7 @@ struct link_message {
   dw_bytes history;       /* of the source's links from the puller (engine/erasure/links.h) */
   dw_bytes wanted;        /* the key of a record that the stream should begin with, with a copy of its collection */
   dw_bytes direct;        /* link_mesh.h */
-  uint64_t incarnation;   /* of the source's cluster, or 0 */
+  uint64_t incarnation;   /* of the sender's cluster, or 0 */
   dw_position position;   /* in the source's log */
   uint64_t bytes_per_s;
   dw_lsn end_lsn;           /* the source's last commit */

@@ -194,6 +194,7 @@ static struct link_message hello(struct link_puller *p) {
                                .wanted = link_bytes_of(&p->opt.memory->wanted),
                                .direct = link_bytes_of(&p->direct),
                                .time = {.own_ms = merge_own_ms(p->opt.engine)},
+                               .incarnation = p->summary.incarnation,
                                .bytes_per_s = p->link.bytes_per_s};
 }
 
@@ -272,6 +273,10 @@ static int take_welcome(struct link_puller *p, const struct link_message *m, uin
   const struct merge_source from = {.origin = origin,
                                     .incarnation = m->incarnation,
                                     .has_restored_rights = m->flags & LINK_RESTORED_RIGHTS,
+                                    .has_rights = m->flags & LINK_HAS_RIGHTS,
+                                    .has_keys_of_lost_link = m->flags & LINK_KEYS_OF_LOST_LINK,
+                                    .may_be_twin = m->flags & LINK_MAY_BE_TWIN,
+                                    .has_replaced_puller = m->flags & LINK_PULLER_REPLACED,
                                     .succeeds =
                                         get_u64(p->place.origin.cluster) && p->place.incarnation != m->incarnation};
   const struct link_writer_options o = {.engine = p->opt.engine,
@@ -300,6 +305,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m, uin
   p->hello_again_ns = now_ns + (is_late && !p->opt.memory->was_hello_late ? LATE_HELLO_AGAIN_NS : HELLO_AGAIN_NS);
   p->opt.memory->was_hello_late = is_late;
   p->must_write = p->place.has_position && memcmp(&origin, &p->place.origin, sizeof origin) != 0;
+  p->must_write |= from.has_replaced_puller || m->disagreement.size; /* for merge_note_connection */
   memcpy(r->source, source, sizeof source);
   reply_copy_printable(r->disagreement, sizeof r->disagreement, m->disagreement);
   r->held_lsn = m->flags & LINK_HAS_POSITION ? m->position.lsn : 0;

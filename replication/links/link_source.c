@@ -392,6 +392,18 @@ static int note_puller_again(struct link_source *s, uint64_t now_ns) {
   return dw_fail(DW_STALE, "the link connects again to confirm that it has accepted this cluster as the replacement");
 }
 
+/* Returns what WELCOME says about the incarnations of the two clusters. */
+static uint64_t incarnation_flags(const struct link_source *s) {
+  const struct merge_summary *own = &s->summary;
+  const dw_bytes prefix = link_merge_prefixes(&s->prefixes).at[0];
+  bool is_replaced; /* without memory it stays false, and the progress tells the puller later */
+  (void)merge_find_replacement(link_bytes_of(&own->progress), puller_cluster(s), s->hello.incarnation, prefix,
+                               &is_replaced);
+  return (own->has_restored_rights ? LINK_RESTORED_RIGHTS : 0u) | (own->has_rights ? LINK_HAS_RIGHTS : 0u) |
+         (own->has_keys_of_lost_link ? LINK_KEYS_OF_LOST_LINK : 0u) | (is_replaced ? LINK_PULLER_REPLACED : 0u) |
+         (merge_may_be_twin(s->e, s->known.at_start, get_u64(own->origin.data), prefix) ? LINK_MAY_BE_TWIN : 0u);
+}
+
 static void warn_of_lost_writes(const struct link_source *s) {
   char puller[DW_CLUSTER_NAME_BYTES];
   if (!has_lost_writes(s)) return;
@@ -433,8 +445,7 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
   warn_of_lost_writes(s);
   *m = (struct link_message){.type = LINK_WELCOME,
                              .disagreement = {s->disagreement.text, strlen(s->disagreement.text)},
-                             .flags = (s->export.has_lost_commits ? LINK_LOST_COMMITS : 0u) |
-                                      (s->summary.has_restored_rights ? LINK_RESTORED_RIGHTS : 0u),
+                             .flags = (s->export.has_lost_commits ? LINK_LOST_COMMITS : 0u) | incarnation_flags(s),
                              .incarnation = s->summary.incarnation,
                              .cluster = self.cluster_id,
                              .name = {s->summary.name, strlen(s->summary.name)},

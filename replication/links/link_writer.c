@@ -224,6 +224,8 @@ static int merge_batch(struct write *write, struct write_view *v, dw_batch *out)
   if (rc == DW_OK && !moves) rc = merge_entries(write, v, out);
   if (rc == DW_OK) rc = erasure_arrival_end(&arrival);
   if (rc == DW_OK) rc = merge_check_source(v, out, &write->writer->source);
+  if (rc == DW_OK && write->stored.sequence == write->writer->first_sequence)
+    rc = merge_note_connection(v, out, &write->writer->source);
   for (size_t i = 0; rc == DW_OK && i < write->erasures.len / sizeof(dw_bytes); i++)
     rc = erasure_arrival_import(&arrival, ((const dw_bytes *)(void *)write->erasures.data)[i]);
   if (rc || write->partly || !b->progress.len) return rc;

@@ -40,6 +40,14 @@ def promote(world, region, node, *flags):
     world.until(f"the promotion of {node.name}", once)
 
 
+def declare_replacement(world, region):
+    """regions.md, "A second cluster with the same name". An older release has no incarnations."""
+    incarnation = world.until("the merge status", region.merge_status).get("incarnation")
+    for other in world.mesh if incarnation else ():
+        if other is not region and "incarnation" in world.until("the merge status", other.merge_status):
+            other.insist("merge", "replace", PRIMARY, region.merge_name, incarnation)
+
+
 @step
 def restore(world, region, rng):
     """backup.md, "Restore the whole cluster"."""
@@ -58,6 +66,7 @@ def restore(world, region, rng):
     region.start_cluster(first)
     region.roles()
     region.insist("go-on", PRIMARY)
+    declare_replacement(world, region)
     accept_reported_loss(region, mark, ended)
     world.consumers[region].restart(snapshot=True)
     repair_transfers(world, region)
@@ -81,6 +90,7 @@ def restore_with_puller(world, _region, rng):
     if is_down:
         waits_for_puller(world, region, name)
         world.start(puller)
+    region.insist("merge", "replace", puller.address, region.merge_name, region.merge_status()["incarnation"])
     world.until(f"{region.name} to recover", lambda: need(not (status := region.merge_status())["recovering"], status))
     world.stop(puller)
     region.wipe(puller)
@@ -107,6 +117,7 @@ def start_from_copy(world, region, rng):
     region.await_data(node)
     promote(world, region, node, *(["--force"] if has_record else []))
     region.roles()
+    declare_replacement(world, region)
     accept_reported_loss(region, mark, ended)
     repair_transfers(world, region)
 

@@ -6,11 +6,19 @@
  * names another one (waits.c). */
 #include <inttypes.h>
 
+#include "engine/core/access.h"
 #include "engine/merge/recovery/recovery.h"
+#include "engine/merge/tasks.h"
+#include "engine/role/history.h"
 
 /* A row's number is below this for a first contact, where the earliest wins. It is above for a replacement, where the
  * latest wins. */
 #define REPLACEMENT (1ull << 50)
+
+uint64_t merge_incarnation_of(struct hash128 cluster_id, uint64_t gap_epoch) {
+  const uint64_t parts[] = {hash64(&cluster_id, sizeof cluster_id), gap_epoch};
+  return greatest(hash64(parts, sizeof parts), (uint64_t)1);
+}
 
 static const struct merge_row *known_row(const struct merge_rows *progress, uint64_t holder, uint64_t cluster,
                                          struct slice key) {
@@ -39,6 +47,13 @@ bool merge_was_replaced(const struct merge_rows *progress, uint64_t holder, stru
   return false;
 }
 
+bool merge_knows_other_incarnation(const struct merge_rows *progress, struct merge_origin incarnation) {
+  EACH_ROW(r, progress, ROW_INCARNATION) {
+    if (r->origin.cluster == incarnation.cluster && r->origin.id != incarnation.id) return true;
+  }
+  return false;
+}
+
 uint64_t merge_replacements_hash(const struct merge_state *s) {
   uint64_t sum = 0;
   EACH_ROW(r, &s->progress, ROW_INCARNATION) {
@@ -54,29 +69,49 @@ bool merge_has_restored_rights(const struct merge_state *s) {
   return false;
 }
 
-static int raise_own(struct merge *m, struct merge_origin incarnation, uint64_t number, bool *changed) {
-  const struct merge_row row = {
-      .kind = ROW_INCARNATION, .holder = m->state.cluster, .origin = incarnation, .number = number};
+bool merge_has_rights(const struct merge_state *s, uint64_t cluster) {
+  EACH_ROW(r, &s->settings, ROW_RULE) {
+    const bool is_named = (r->rule.kind == MERGE_HOME || r->rule.kind == MERGE_SCRIPT) && r->rule.cluster == cluster;
+    if ((is_named || r->rule.kind == MERGE_BOUNDED) && merge_links_part_of(s, row_prefix(r))) return true;
+  }
+  return false;
+}
+
+static int raise_own(struct merge *m, struct merge_row row, bool *changed) {
+  row.kind = ROW_INCARNATION;
+  row.holder = m->state.cluster;
+  row.prefix_n = 0;
   return merge_rows_raise(&m->state.progress, &row, changed);
 }
 
+/* A cluster that knew of no rights cannot accept an incarnation for one that shares them. */
 int merge_learn_incarnation(struct merge *m, const struct merge_row *row, bool *changed) {
+  const struct merge_state *s = &m->state;
   bool is_new = false;
-  if (row->holder == m->state.cluster || row->holder <= EVERY_CLUSTER) return DW_OK;
+  if (row->holder == s->cluster || row->holder <= EVERY_CLUSTER) return DW_OK;
+  const bool needs_declaration =
+      row->rule.cluster && row->origin.cluster != s->cluster && merge_has_rights(s, row->origin.cluster);
   int rc = merge_rows_raise(&m->state.progress, row, &is_new);
-  if (rc == DW_OK) rc = raise_own(m, row->origin, row->number, &is_new);
-  if (is_new && row->origin.cluster == m->state.cluster) merge_tasks_rescan(m->engine);
+  if (rc == DW_OK && !needs_declaration) rc = raise_own(m, *row, &is_new);
+  if (is_new && row->origin.cluster == s->cluster) merge_tasks_rescan(m->engine);
   *changed |= is_new;
   return rc;
 }
 
-int merge_declare_incarnation(struct merge *m, struct write_view *v, uint64_t cluster, uint64_t incarnation,
+static int accept_incarnation(struct merge *m, struct write_view *v, struct merge_origin incarnation, bool is_declared,
                               bool *changed) {
-  const struct merge_row *known = known_row(&m->state.progress, m->state.cluster, cluster, (struct slice){0});
-  if (known && known->origin.id == incarnation) return DW_OK;
+  const struct merge_row *known =
+      known_row(&m->state.progress, m->state.cluster, incarnation.cluster, (struct slice){0});
+  if (known && known->origin.id == incarnation.id && !(is_declared && known->rule.cluster)) return DW_OK;
   const uint64_t number = greatest(REPLACEMENT + merge_write_ms(v), known ? known->number + 1 : 0);
   m->trigger->loaded = false;
-  return raise_own(m, (struct merge_origin){cluster, incarnation}, number, changed);
+  return raise_own(m, (struct merge_row){.origin = incarnation, .number = number, .rule.cluster = !is_declared},
+                   changed);
+}
+
+int merge_declare_incarnation(struct merge *m, struct write_view *v, uint64_t cluster, uint64_t incarnation,
+                              bool *changed) {
+  return accept_incarnation(m, v, (struct merge_origin){cluster, incarnation}, true, changed);
 }
 
 int merge_decide_replace(void *arg, struct write_view *v, dw_batch *out) {
@@ -99,6 +134,16 @@ int merge_decide_replace(void *arg, struct write_view *v, dw_batch *out) {
 
 /* ---- a link's source ------------------------------------------------------------------------------- */
 
+bool merge_may_be_twin(dw_engine *e, const struct merge_filter *puller, uint64_t cluster, dw_bytes prefix) {
+  const uint64_t known =
+      merge_known_incarnation(&puller->rows, puller->origin.cluster, cluster, slice_of_bytes(prefix));
+  for (dw_history h = history_get(e); h.gap == DW_GAP_FORCED;) {
+    h.gap = history_gap_before(e, &h.gap_epoch);
+    if (merge_incarnation_of(engine_cluster_id(e), h.gap_epoch) == known) return false;
+  }
+  return true;
+}
+
 static int refuse(const struct merge_state *s, const struct merge_row *known, const struct merge_source *source) {
   const struct merge_text name = merge_cluster_name(s, known->origin.cluster);
   if (source->has_restored_rights)
@@ -107,12 +152,20 @@ static int refuse(const struct merge_state *s, const struct merge_row *known, co
                    "would count twice. Start it empty instead, and run `dabbawal link replace`",
                    name.text);
   return dw_fail(DW_CONFLICT,
-                 "another cluster has the name %s. If the remote is a copy, remove the link. If it replaces that "
-                 "cluster, run `dabbawal merge replace NODE %s %016" PRIx64 "`",
+                 "another cluster has the name %s. Stop the remote if it is a copy. If the other will never run again, "
+                 "run `dabbawal merge replace NODE %s %016" PRIx64 "`",
                  name.text, name.text, source->incarnation);
 }
 
-/* An operator who has put a new incarnation at the addresses of the old one has declared it the replacement. */
+/* A link cannot tell a replacement from a test copy whose original is only stopped. That matters if the two could spend
+ * the same balance or stock. An operator who forces a promotion has already given up the old primary. */
+static bool may_succeed(const struct merge_state *s, const struct merge_source *source) {
+  const struct merge_origin incarnation = {get_u64(source->origin.cluster), source->incarnation};
+  const bool has_rights = source->has_rights || merge_has_rights(s, incarnation.cluster);
+  return source->succeeds && !(has_rights && source->may_be_twin) && !source->has_restored_rights &&
+         !merge_was_replaced(&s->progress, s->cluster, incarnation, (struct slice){0});
+}
+
 int merge_check_source(struct write_view *v, dw_batch *out, const struct merge_source *source) {
   struct merge *m;
   const uint64_t cluster = get_u64(source->origin.cluster);
@@ -122,15 +175,46 @@ int merge_check_source(struct write_view *v, dw_batch *out, const struct merge_s
   const struct merge_state *s = &m->state;
   if (merge_is_forgotten(s, cluster)) return merge_refuse_forgotten(s->name, merge_cluster_name(s, cluster).text);
   const struct merge_row *known = known_row(&s->progress, s->cluster, cluster, (struct slice){0});
-  if (!source->incarnation || (known && known->origin.id == source->incarnation)) return DW_OK;
-  if (known && (!source->succeeds || source->has_restored_rights ||
-                merge_was_replaced(&s->progress, s->cluster, (struct merge_origin){cluster, source->incarnation},
-                                   (struct slice){0})))
+  const struct merge_origin incarnation = {cluster, source->incarnation};
+  if (known && source->has_keys_of_lost_link && merge_knows_other_incarnation(&s->progress, incarnation))
     return refuse(s, known, source);
+  if (!source->incarnation || (known && known->origin.id == source->incarnation)) return DW_OK;
+  if (known && !may_succeed(s, source)) return refuse(s, known, source);
   if (!out) return DW_OK;
   m->trigger->loaded = false;
-  rc = known ? merge_declare_incarnation(m, v, cluster, source->incarnation, &changed)
-             : raise_own(m, (struct merge_origin){cluster, source->incarnation}, REPLACEMENT - 1 - merge_write_ms(v),
-                         &changed);
+  const struct merge_row first_contact = {.origin = incarnation, .number = REPLACEMENT - 1 - merge_write_ms(v)};
+  rc = known ? accept_incarnation(m, v, incarnation, !source->may_be_twin, &changed)
+             : raise_own(m, first_contact, &changed);
   return rc ? rc : merge_save_progress(m, out);
+}
+
+/* ---- a replaced cluster that starts again ---------------------------------------------------------- */
+
+int merge_find_replacement(dw_bytes progress, uint64_t cluster, uint64_t incarnation, dw_bytes prefix, bool *found) {
+  struct merge_rows rows = {0};
+  const int rc = merge_rows_decode(&rows, slice_of_bytes(progress));
+  *found = merge_was_replaced(&rows, merge_rows_sender(&rows), (struct merge_origin){cluster, incarnation},
+                              slice_of_bytes(prefix));
+  merge_rows_free(&rows);
+  return rc;
+}
+
+/* The source's own row must follow its changes, which can take long. */
+int merge_note_connection(struct write_view *v, dw_batch *out, const struct merge_source *source) {
+  const struct merge_row notice = {.kind = ROW_REPLACED, .holder = get_u64(source->origin.cluster)};
+  struct merge *m;
+  bool changed = false;
+  int rc = merge_begin(v, &m);
+  if (m->first_link_due_ns) write_trigger_wake(v);
+  m->first_link_due_ns = 0;
+  if (rc == DW_OK && source->has_replaced_puller) rc = merge_rows_raise(&m->state.progress, &notice, &changed);
+  return rc || !changed ? rc : merge_save_progress(m, out);
+}
+
+int recovery_await_connection(struct merge *m, struct write_view *v, struct slice key) {
+  if (m->first_link_due_ns && engine_mono_ns(m->engine) >= m->first_link_due_ns) m->first_link_due_ns = 0;
+  if (!m->first_link_due_ns) return DW_OK;
+  if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
+  return dw_fail(DW_TIMEOUT, "nothing was written: this primary has just begun, and waits up to 2 seconds for a link "
+                             "before it writes as a home or sells stock; try again");
 }

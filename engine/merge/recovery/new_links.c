@@ -22,13 +22,18 @@ int merge_add_link(struct write_view *v, dw_batch *out, const char *name, struct
   return rc ? rc : merge_save_progress(m, out);
 }
 
+static bool remove_rows(struct merge_state *s, const char *name, struct slice prefix) {
+  return merge_rows_remove(&s->progress, ROW_NEW_LINK, merge_cluster_id(name, strlen(name)), prefix);
+}
+
 int merge_link_caught_up(struct write_view *v, dw_batch *out, const char *name, struct merge_prefixes p) {
   struct merge *m;
   bool changed = false;
   const int rc = merge_begin(v, &m);
-  for (size_t i = 0; rc == DW_OK && i < p.count; i++)
-    changed |= merge_rows_remove(&m->state.progress, ROW_NEW_LINK, merge_cluster_id(name, strlen(name)),
-                                 slice_of_bytes(p.at[i]));
+  for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
+    changed |= remove_rows(&m->state, name, slice_of_bytes(p.at[i]));
+    changed |= lost_links_note_caught_up(&m->state, slice_of_bytes(p.at[i]));
+  }
   return changed ? merge_save_progress(m, out) : rc;
 }
 
@@ -40,7 +45,7 @@ int merge_remove_link(struct write_view *v, dw_batch *out, const char *name) {
   EACH_ROW(r, &m->state.progress, ROW_NEW_LINK) {
     is_awaited |= r->holder == merge_cluster_id(name, strlen(name)) && recovery_waits_for(m->engine, &m->state, r);
   }
-  if (rc == DW_OK && !is_awaited) rc = merge_link_caught_up(v, out, name, (struct merge_prefixes){&(dw_bytes){0}, 1});
+  if (rc == DW_OK && !is_awaited && remove_rows(&m->state, name, (struct slice){0})) rc = merge_save_progress(m, out);
   note_link_count(m, v);
   return rc;
 }

@@ -146,6 +146,10 @@ int merge_decide_stop_waiting(void *name, struct write_view *v, dw_batch *out) {
   int rc = merge_begin(v, &m);
   if (rc) return rc;
   struct merge_state *s = &m->state;
+  if (holder == s->cluster && s->recovery.lacks_link) {
+    merge_tasks_rescan(m->engine);
+    return lost_links_dismiss(m, out);
+  }
   bool is_one_way = false;
   EACH_ROW(r, &s->progress, ROW_PULLED)
   is_one_way |= r->holder == holder && puller_only_pulls(s, holder, row_prefix(r));

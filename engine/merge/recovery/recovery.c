@@ -39,12 +39,12 @@ static void judge_history(dw_engine *e, struct merge_state *s) {
   struct merge_recovery *r = &s->recovery;
   const struct hash128 id = engine_cluster_id(e);
   const dw_history history = history_get(e);
-  const uint64_t parts[] = {hash64(&id, sizeof id), history.gap_epoch};
-  r->incarnation = greatest(hash64(parts, sizeof parts), (uint64_t)1);
+  r->incarnation = merge_incarnation_of(id, history.gap_epoch);
   r->has_gap = history.gap_epoch != 0;
   if (!r->has_owner) return;
   const uint64_t known = merge_known_incarnation(&s->progress, s->cluster, s->cluster, (struct slice){0});
   r->is_replaced = known && known != r->incarnation;
+  EACH_ROW(notice, &s->progress, ROW_REPLACED) r->is_replaced |= !merge_is_forgotten(s, notice->holder);
   const bool has_new_gap = history.gap_epoch && history.gap_epoch != r->passed_gap;
   const dw_lsn written_until = has_new_gap ? engine_epoch_end(e, s->marked.id) : 0;
   const bool has_gone_on =
@@ -56,6 +56,7 @@ static void judge_history(dw_engine *e, struct merge_state *s) {
 
 void recovery_judge(dw_engine *e, struct merge_state *s) {
   judge_history(e, s);
+  s->recovery.lacks_link = lost_links_are_possible(e, s);
   EACH_ROW(r, &s->progress, ROW_PULLED) {
     if (r->origin.cluster == s->cluster && (r->origin.id != s->recovery.incarnation || r->number) &&
         !s->recovery.awaits_puller)
@@ -270,6 +271,7 @@ int recovery_notice_progress(struct merge *m, const struct merge_rows *sent, uin
   int rc = DW_OK;
   *changed |= recovery_end_wait_after_relinking(m->engine, &m->state, sent);
   *changed |= merge_rows_remove(&m->state.progress, ROW_REBUILT, 0, (struct slice){0});
+  *changed |= merge_rows_remove(&m->state.progress, ROW_REPLACED, sender, (struct slice){0});
   EACH_ROW(r, sent, ROW_SEEN) {
     if (rc || !m->state.recovery.is_catching_up || r->holder != sender || r->number) continue;
     struct merge_row heard = merge_row_of(ROW_HEARD, row_prefix(r));

@@ -64,7 +64,24 @@ enum merge_puller_state puller_judge(dw_engine *, const struct merge_state *, co
                                      bool has_lost_writes, struct merge_row *);
 bool puller_needs_first_row(const struct merge_state *, struct merge_row *);
 
+/* lost_links.c. The first returns true if this cluster may have lost the first link of some `home` or `bounded` keys,
+ * and takes the engine's mutex. The second then tells which keys wait. They need not be linked. */
+bool lost_links_are_possible(dw_engine *, const struct merge_state *);
+bool lost_links_cover(const struct merge_state *, struct slice key);
+static inline bool recovery_may_lack_link(const struct merge_state *s, struct slice key) {
+  return s->recovery.lacks_link && lost_links_cover(s, key);
+}
+bool lost_links_bring_keys(const struct merge_state *); /* it has linked stock or home keys from before such a link */
+bool lost_links_note_caught_up(struct merge_state *, struct slice prefix); /* if true, the caller saves the progress */
+
 /* The rest is for decide functions. */
+
+int lost_links_note_settings(struct merge *, dw_batch *out);                  /* after they have changed */
+int lost_links_note_link(struct merge *, dw_batch *out, struct slice prefix); /* before the prefix is linked */
+int lost_links_dismiss(struct merge *, dw_batch *out);                        /* the operator knows that none is lost */
+/* For a write that uses a right. Just after a start, it makes the write wait for a link, which would tell whether this
+ * cluster has been replaced meanwhile. It returns DW_TIMEOUT for a write that cannot wait. */
+int recovery_await_connection(struct merge *, struct write_view *, struct slice key);
 
 /* Returns true if this cluster must catch up before it uses its rights to the key. */
 bool recovery_waits(const struct merge *, struct slice key);

@@ -151,7 +151,10 @@ int recovery_check_token(struct write_view *v, const dw_token *t, const struct b
 int recovery_check_reservation(struct write_view *v, const void *key, size_t klen, dw_lsn reserved, bool refunds) {
   dw_engine *e = write_view_engine(v);
   const struct slice name = {key, klen};
-  if (merge_rule_of(&merge_of(e)->state, name).kind == MERGE_BOUNDED) return write_view_require_failover_safety(v);
+  const enum merge_rule_kind kind = merge_rule_of(&merge_of(e)->state, name).kind;
+  const bool spends = !refunds && (kind == MERGE_BOUNDED || kind == MERGE_HOME);
+  const int rc = spends ? recovery_check(merge_of(e), name, "confirm a reservation") : DW_OK;
+  if (rc || kind == MERGE_BOUNDED) return rc ? rc : write_view_require_failover_safety(v);
   if (!refunds || recovery_waits(merge_of(e), name)) return DW_OK; /* the refund itself reports a recovery */
   const dw_lsn loss = recovery_last_possible_loss(e);
   return loss > reserved && lacks_confirmation(e, loss, name, true) ? await_others(e) : DW_OK;

@@ -130,6 +130,7 @@ static bool causes_wait(dw_engine *e, const struct merge_state *s, const struct 
   if (r->kind == ROW_NEW_LINK)
     return (is_recovering(s, key) || relinking_of(s, key)) && has_unknown_source(s, r, key ? *key : row_prefix(r));
   if (r->kind == ROW_SEEN) return awaits_cluster(e, s, r, key);
+  if (r->kind == ROW_REPLACED) return !merge_is_forgotten(s, r->holder);
   return r->kind == ROW_PULLED ? awaits_puller(s, r, key) : r->kind == ROW_REBUILT && s->recovery.is_needed;
 }
 
@@ -161,7 +162,7 @@ bool recovery_awaits_others(dw_engine *e, const struct merge_state *s, struct sl
 
 /* Returns the row that makes the key wait, or NULL. The first kinds explain the later ones. */
 static const struct merge_row *find_wait(const struct merge *m, struct slice key) {
-  static const uint8_t kinds[] = {ROW_NEW_LINK, ROW_REBUILT, ROW_SEEN, ROW_PULLED};
+  static const uint8_t kinds[] = {ROW_NEW_LINK, ROW_REBUILT, ROW_REPLACED, ROW_SEEN, ROW_PULLED};
   const struct merge_state *s = &m->state;
   const struct merge_row *relinked = relinking_of(s, &key);
   if (!relinked && !recovery_is_unfinished(s)) return NULL;
@@ -178,12 +179,18 @@ static bool awaits_list_of_pullers(const struct merge *m, struct slice key) {
 }
 
 bool recovery_waits(const struct merge *m, struct slice key) {
-  return find_wait(m, key) || awaits_list_of_pullers(m, key);
+  return find_wait(m, key) || awaits_list_of_pullers(m, key) || recovery_may_lack_link(&m->state, key);
 }
 
 int recovery_check(const struct merge *m, struct slice key, const char *action) {
   const struct merge_state *s = &m->state;
   const struct merge_row *r = find_wait(m, key);
+  if (recovery_may_lack_link(s, key))
+    return dw_fail(
+        DW_CONFLICT,
+        "nothing was done: some keys were not linked yet in this restored data. If they were linked later, start "
+        "empty and run `dabbawal link replace`. If not, run `dabbawal merge stop-waiting NODE %s`",
+        s->name);
   if (!r && !awaits_list_of_pullers(m, key)) return DW_OK;
   if (!r)
     return dw_fail(DW_CONFLICT,
@@ -207,11 +214,16 @@ int recovery_check(const struct merge *m, struct slice key, const char *action) 
                    action, merge_cluster_name(s, recovery_find_unconfirmed(m->engine, s, r->number, key)).text);
   const struct merge_text name = merge_cluster_name(s, r->holder);
   if (r->kind == ROW_PULLED)
-    return dw_fail(
-        DW_CONFLICT,
-        "nothing was done: this cluster cannot %s: it may lack writes that are in %s, which only pulls. Start "
-        "its link, pull from it, or run `dabbawal merge stop-waiting`",
-        action, name.text);
+    return dw_fail(DW_CONFLICT,
+                   "nothing was done: this cluster cannot %s: it may lack writes that are in %s, which only pulls. See "
+                   "`dabbawal link list` there, pull from it, or run `dabbawal merge stop-waiting`",
+                   action, name.text);
+  const struct merge_origin own = {s->cluster, s->recovery.incarnation};
+  if (r->kind == ROW_REPLACED || merge_was_replaced(&s->progress, s->cluster, own, (struct slice){0}))
+    return dw_fail(DW_CONFLICT,
+                   "nothing was done: the cluster %s has accepted a replacement of this one, so it cannot %s. Stop it, "
+                   "and send its clients to the replacement",
+                   name.text, action);
   if (s->recovery.is_replaced)
     return dw_fail(DW_CONFLICT,
                    "nothing was done: this restored or replaced cluster cannot %s until it has caught up with the "

@@ -160,12 +160,12 @@ cli_table cli_merge = {
   {"merge", "stop-waiting", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
    "recover without the writes of a one-way link",
    "Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up. merge status lists what "
-   "the cluster waits for. Payments and sales that only they know of can then be made again." TO_PRIMARY, NO_FLAGS,
+   "the cluster waits for. Its own name stands for keys that were not linked yet in its backup. Payments and sales that only they know of can then be made again." TO_PRIMARY, NO_FLAGS,
    .data = WORDS("DW.MERGE", "STOPWAITING")},
   {"merge", "replace", "NODE CLUSTER INCARNATION", 3, 3, cli_forward, CLI_ACTS | CLI_DIALS,
    "declare which cluster has a name",
-   "Makes all linked clusters accept this incarnation of CLUSTER, and refuse every other one. Run it in one of the other "
-   "clusters. merge status shows a cluster's incarnation, and link replace does this for you." TO_PRIMARY, NO_FLAGS,
+   "Makes all linked clusters accept this incarnation of CLUSTER, and refuse every other one, which must never run again. Run it "
+   "in each cluster whose link has stopped. merge status shows a cluster's incarnation, and link replace does this for you." TO_PRIMARY, NO_FLAGS,
    .data = WORDS("DW.MERGE", "REPLACE")},
   {"merge", "unlink", "NODE PREFIX", 2, 2, forward_with_force, CLI_ACTS | CLI_DIALS, "stop sharing a prefix",
    "Makes the keys that begin with PREFIX plain keys again, which accept every command. Remove this cluster's links for "

@@ -521,6 +521,11 @@ static int connect_to(struct region *r, const struct region *remote, const struc
   return rc ? rc : complete_links(r, remote, shared);
 }
 
+/* A restored cluster does not know which keys were linked after its backup. The listed clusters have shown that. */
+static int accept_keys_without_link(void) {
+  return change(job.fresh, WORDS("DW.MERGE", "STOPWAITING", job.name), "accept the keys that its data had not linked");
+}
+
 /* The new cluster pulls first. It then learns soonest that it must catch up, and if its keys do not fit the rules, the
  * other clusters stay as they are. */
 static int run_steps(void) {
@@ -531,6 +536,7 @@ static int run_steps(void) {
     rc = change(n, WORDS("DW.MERGE", "REPLACE", job.name, n->incarnation),
                 "refuse home writes and sales until it has caught up");
   if (rc == DW_OK && job.replaces) rc = change(n, WORDS("DW.GOON"), "resume key expiry, if a restore has frozen it");
+  if (rc == DW_OK && link_flag.force && has_name(n->awaited, job.name)) rc = accept_keys_without_link();
   if (rc || (rc = copy_rules())) return rc;
   EACH_OTHER(r) if ((rc = connect_to(n, r, &r->shared))) return rc;
   EACH_OTHER(r) {
@@ -558,12 +564,14 @@ static int check_done(void) {
   int rc = read_region(n);
   EACH_OTHER(r)
   if (rc || (rc = check_streaming(n, r)) || (rc = read_region(r)) || (rc = check_streaming(r, n))) return rc;
+  if (has_name(n->awaited, job.name) && ((rc = accept_keys_without_link()) || (rc = read_region(n)))) return rc;
   if (!n->recovering && !n->replaced) return DW_OK;
   EACH(l, n->links) {
     if (!same(l->state, "streaming"))
       return REFUSE("the link %s of %s is in the state %s", l->name, job.name, l->state);
   }
-  return REFUSE("%s has not caught up with %s", job.name, n->awaited[0] ? n->awaited : "the other clusters");
+  return REFUSE("%s has not caught up with %s, which may need to be listed", job.name,
+                n->awaited[0] ? n->awaited : "the other clusters");
 }
 
 /* Neither the rules nor the links carry a resolver, and a backup may have an outdated one. */

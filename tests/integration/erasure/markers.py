@@ -143,6 +143,14 @@ def in_contact(seller, *others, prefix=""):
         yield
 
 
+def declare(replacement, *others):
+    """Makes the others accept a cluster that was restored, copied or rebuilt. Returns that cluster."""
+    status = replacement.call("DW.MERGE", "STATUS")
+    for node in others:
+        node.call("DW.MERGE", "REPLACE", *(status[status.index(field) + 1] for field in ("name", "incarnation")))
+    return replacement
+
+
 def pull(node, source):
     """Adds a link with the source's name, and returns once it has connected. The source replaces any earlier cluster of that name."""
     status = source.call("DW.MERGE", "STATUS")

@@ -7,8 +7,8 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import (Markers, archive_flags, await_complete, await_reason, deliver, erase, erasures, in_contact, pass_tolerance, pull,
-                     start_named, token)
+from markers import (Markers, archive_flags, await_complete, await_reason, declare, deliver, erase, erasures, in_contact, pass_tolerance,
+                     pull, start_named, token)
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
 from replays import diverge, relay_to
@@ -169,7 +169,7 @@ def a_restore_to_an_earlier_point_passes_the_erasure_on(here, there):
     here.stop().dir = "restored"
     dabbawal("restore", url, here.dir, "--go-on", "--to-lsn", lsn)
     there.pipeline(("INCRBY", "gone:stock 1", 5), ("INCRBY", "gone:stock 2", 5))
-    deliver(there, here.start())
+    deliver(there, declare(here.start(), there))
     dabbawal("link", "resume", there.resp, here.name)
     deliver(here, there)
     stocks = [node.call("MGET", "gone:stock 1", "gone:stock 2") for node in (here, there)]
@@ -246,10 +246,11 @@ def a_restore_keeps_the_stock_whose_sale_only_a_third_cluster_has(here, there, t
     third.stop()
     here.call("DECR", unsent)
     restore_before_erasure(here, url, lsn)
-    here.start()
+    declare(here.start(), there)
     dabbawal("link", "resume", there.resp, here.name)
     deliver(here, there)
     third.start().call("INCRBY", "stock", 5)
+    declare(here, third)
     for node in (here, there, third):
         await_complete(node)
     await_stock([here, there, third], "stock", "5")
@@ -268,7 +269,7 @@ def a_source_that_never_pulls_does_not_keep_erased_stock(here, there, source):
     dabbawal("link", "pause", there.resp, here.name)
     here.call("DECR", "stock")
     restore_before_erasure(here, url, lsn)
-    here.start()
+    declare(here.start(), there)
     dabbawal("link", "resume", there.resp, here.name)
     await_complete(here)
     await_stock([here, there], "stock", None)
@@ -288,7 +289,7 @@ def a_restored_cluster_confirms_the_erasure_of_another_one(here, there):
     dabbawal("backup", url, "--from", here.resp)
     here.stop().dir = "restored"
     dabbawal("restore", url, here.dir, "--go-on", "--to-lsn", lsn)
-    here.start()
+    declare(here.start(), there)
     dabbawal("link", "resume", there.resp, here.name)
     await_complete(there)
     await_complete(here)

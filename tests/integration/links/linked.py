@@ -5,7 +5,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
-from markers import deliver, pull, start_named
+from markers import declare, deliver, pull, start_named
 from nodes import dabbawal
 from processes import await_, eventually
 
@@ -90,16 +90,24 @@ def findings(node):
     return dabbawal("status", node.resp, "--json", code=None)
 
 
-def back_up(node):
-    """Returns a function that restores the backup and starts it, in place of the node or as another one."""
-    url = f"file://{node.processes.dir}/archive-{node.name}-{merge_status(node)['incarnation']}"
+def pullers_of(node):
+    """Returns the primaries that run and have a link to the node's address."""
+    primaries = (other for other in node.processes.nodes if other.is_running() and other.status()["role"] == "primary")
+    return [other for other in primaries if any(node.address in link["remotes"] for link in links(other).values())]
+
+
+def back_up(node, name="archive"):
+    """Returns a function that restores the backup and starts it, in place of the node or as another one.
+
+    In place of the node, it also declares the replacement in the pullers that run."""
+    url = f"file://{node.processes.dir}/{name}-{node.name}-{merge_status(node)['incarnation']}"
     dabbawal("backup", url, "--from", node.resp)
 
-    def restore(beside=None):
+    def restore(beside=None, declares=True):
         if not beside:
             shutil.rmtree(node.kill().dir)
         dabbawal("restore", url, (beside or node).dir, "--go-on")
-        return (beside or node).start()
+        return beside.start() if beside else declare(node.start(), *(pullers_of(node) if declares else ()))
     return restore
 
 

@@ -222,6 +222,9 @@ START_TEST(a_restored_cluster_does_not_sell_its_share_again) {
   restore(A, url, &A->cluster.node[0]);
   ck_assert(shows(A, STOCK, "90") && share(A) > 0);
   ck_assert_int_eq(add(A, -1), DW_CONFLICT);
+  dw_merge_status restored;
+  OK(dw_merge_get_status(A->e, &restored));
+  OK(dw_merge_replace(B->e, restored.name, restored.incarnation));
   set_links(dw_link_resume, A);
   await_everywhere(STOCK, "80");
   ck_assert_int_eq(add(A, -1), DW_CONFLICT); /* c has not seen the restored cluster yet */

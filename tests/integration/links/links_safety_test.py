@@ -9,7 +9,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 import clock
 from disks import can_mount, fill, small_disk, use_own_mounts
-from linked import await_disconnected, await_recovery, await_stop, back_up, findings, links, sweep
+from linked import await_disconnected, await_recovery, await_stop, back_up, declare, findings, links, sweep
 from markers import deliver, in_contact, pull, start_named
 from nodes import dabbawal, faked_clock
 from processes import await_, eventually
@@ -46,8 +46,7 @@ def a_restored_home_waits_until_it_has_caught_up_or_forgotten(a, b):
     for write in (("DECRBY", "balance", 400), ("DEL", "balance"), ("DW.MERGE", "SET", "balance", "home:n2")):
         says(a.ask(*write), "caught up with the cluster n2")
     says(findings(a), "link-recovery")
-    b.start()
-    await_recovery(a)
+    await_recovery(declare(a, b.start()))
     deliver(a, b)
     assert a.call("DECR", "balance") == 99 and b.call("GET", "order") == "kept"
     b.stop()
@@ -75,8 +74,7 @@ def a_restore_repeats_no_refund(a, b):
     deliver(a, b)
     b.stop()
     says(restore().ask("DW.CANCEL", ended), "cannot refund")
-    b.start()
-    await_recovery(a)
+    await_recovery(declare(a, b.start()))
     assert a.pipeline(("DW.CANCEL", ended), ("DW.CANCEL", open_), "MGET stock balance")[-1] == ["100", "100"]
     a.await_log("are not refunded")
 
@@ -103,6 +101,7 @@ def a_rebuilt_cluster_waits_for_all_that_knew_it(a, b, c):
     dabbawal("link", "pause", b.resp, a.name)
     set_up(a)
     pull(a, b)
+    declare(a, b)
     dabbawal("link", "resume", b.resp, a.name)
     for key in ("stock", "balance"):
         await_("a wait for only the stopped cluster", lambda key=key: "caught up with the cluster n3" in a.ask("DECR", key))

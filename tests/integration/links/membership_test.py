@@ -6,7 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import await_replies, await_stop, deliver, exchange, link, link_both_ways, links, merge_status, pull, set_up
+from linked import await_replies, await_stop, declare, deliver, exchange, link, link_both_ways, links, merge_status, pull, set_up
 from nodes import dabbawal
 from processes import await_
 from scenes import play, says
@@ -34,7 +34,7 @@ def a_twin_has_no_rights_until_it_is_declared_the_replacement(a, b, twin):
     dabbawal("merge", "replace", b.resp, "n1", merge_status(twin)["incarnation"])
     await_("the twin's rights", lambda: twin.ask("DECR", "own") == 498)
     await_("the original to hear of it", lambda: merge_status(a)["replaced"])
-    says(a.ask("DECR", "own"), "which knew its predecessor")
+    says(a.ask("DECR", "own"), "has accepted a replacement of this one")
     says(dabbawal("status", a.resp, code=None), "was replaced")
     a.set("late", 1)
     await_stop(b, "n1", "another cluster has the name n1")
@@ -64,7 +64,7 @@ def an_empty_replacement_waits_before_its_first_link_connects(a, b):
     a.call("DW.MERGE", "REPLACE", "n1", merge_status(a)["incarnation"])
     dabbawal("link", "add", a.resp, "n2", b.resp)
     says(a.restart().ask("DECR", "own"), "until its link n2 has caught up")
-    b.start()
+    declare(a, b.start())
     assert await_payment(a, "own") == 499
 
 
@@ -90,8 +90,12 @@ def rebuild_home_of_two_prefixes(a, b, c):
     await_("the upkeep", lambda: not merge_status(a)["older_clusters"])
 
 
+def accept(rebuilt, puller):
+    dabbawal("link", "resume", puller.resp, declare(rebuilt, puller).name)
+
+
 def accept_rebuilt_home(a, b):
-    dabbawal("link", "resume", b.start().resp, "n1")
+    accept(a, b.start())
     assert await_payment(a, "own:b") == 499
 
 
@@ -106,7 +110,7 @@ def an_empty_replacement_waits_for_the_link_of_each_prefix(a, b, c):
     assert set(merge_status(a)["awaited"].split(",")) == {"wrong", "corrected"}
     dabbawal("merge", "stop-waiting", a.resp, "wrong")
     says(a.ask("DECR", "own:c"), "until its link corrected has caught up")
-    dabbawal("link", "resume", c.start().resp, "n1")
+    accept(a, c.start())
     assert await_payment(a, "own:c") == 499
     await_("the end of the recovery", lambda: not merge_status(a)["recovering"])
 
@@ -124,7 +128,7 @@ def a_source_that_never_pulled_does_not_end_the_wait_for_another_link(a, b, c):
     dabbawal("link", "add", a.resp, "n3", c.resp, "--rate", "4KiB")
     pull(a, b)
     says(a.ask("DECR", "own"), "until its link n3 has caught up")
-    c.start()
+    declare(a, c.start())
     await_("the beginning of the snapshot", lambda: a.call("EXISTS", "filler:000"))
     says(a.ask("DECR", "own"), "until its link n3 has caught up")
     dabbawal("link", "add", a.resp, "fast", c.resp)
@@ -136,7 +140,7 @@ def a_link_with_other_keys_does_not_end_the_wait_for_a_removed_one(a, b, c):
     rebuild_home_of_two_prefixes(a, b, c)
     dabbawal("link", "remove", a.resp, "n2")
     dabbawal("link", "add", a.resp, "n2", c.start().resp, "--prefix", "own:c")
-    dabbawal("link", "resume", c.resp, "n1")
+    accept(a, c)
     assert await_payment(a, "own:c") == 499
     says(a.ask("DECR", "own:b"), "until its link n2 has caught up")
 
@@ -150,7 +154,7 @@ def a_worker_can_begin_a_recovery(a, b):
     set_up(a)
     pull(a, b)
     says(a.ask("DECR", "own"), "CONFLICT")
-    dabbawal("link", "resume", b.resp, "n1")
+    accept(a, b)
     assert await_payment(a, "own") == 499
 
 
@@ -181,7 +185,7 @@ def a_later_link_that_returns_lost_writes_begins_another_recovery(a, b, c):
     dabbawal("link", "add", a.resp, "n3", c.start().resp, "--prefix", "own:c")
     await_("the lost write", lambda: a.call("GET", "own:c") == "500")
     says(a.ask("DECR", "own:c"), "CONFLICT")
-    dabbawal("link", "resume", c.resp, "n1")
+    accept(a, c)
     assert await_payment(a, "own:c") == 499
 
 

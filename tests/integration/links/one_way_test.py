@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 import linked
-from linked import await_recovery, back_up, deliver, findings, link_both_ways, links, merge_status, pull, start_named, sweep
+from linked import await_recovery, back_up, declare, deliver, findings, link_both_ways, links, merge_status, pull, start_named, sweep
 from nodes import Node, dabbawal, faked_clock
 from processes import Processes, await_
 from scenes import play, says
@@ -62,8 +62,7 @@ def a_restored_source_goes_on_once_its_puller_shows_that_nothing_is_lost(a, b):
     restore = open_shop(a, b)
     b.stop()
     assert_waits(restore().restart(), "n2")
-    b.start()
-    await_recovery(a)
+    await_recovery(declare(a, b.start()))
     assert a.pipeline("DECR stock", "DECR balance") == [99, 499]
 
 
@@ -142,7 +141,7 @@ def a_home_waits_for_the_puller_of_a_hub_that_has_lost_the_same_writes(a, hub, c
     c.start()
     await_("the write", lambda: c.call("GET", "balance") == "100")
     hub.kill()
-    restore_home(), restore_hub()
+    declare(restore_home(), restore_hub())
     await_("a wait for only the puller", lambda: merge_status(a)["awaited"] == "n3")
     deliver(hub, c.restart(), a)
     deliver(hub, c, a)
@@ -165,7 +164,7 @@ def a_source_waits_for_the_cluster_behind_a_puller_that_was_restored_too(a, b, c
     pay(a, b, c)
     await_progress(a, b, c)
     b.kill()
-    restore(), restore_puller()
+    declare(restore(), restore_puller())
     b.await_log("the cluster n3 has pulled writes that this cluster has lost")
     deliver(a, b.restart())
     deliver(a, b)

@@ -249,7 +249,7 @@ def a_write_that_returns_without_any_progress_is_not_repeated(hub, a, b):
 
 
 def a_retry_that_would_write_nothing_or_other_keys_is_refused_too(a, b):
-    set_up(a, b)
+    set_up(a, b, rules={"own": "home:n1"})
     for puller, source in (a, b), (b, a):
         dabbawal("link", "add", puller.resp, source.name, source.resp, "--prefix", "own", "--prefix", "tick")
     await_support(a, b)

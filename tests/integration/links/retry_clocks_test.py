@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from linked import await_recovery, await_replies, back_up, deliver, exchange, link, set_up
+from linked import await_recovery, await_replies, back_up, declare, deliver, exchange, link, set_up
 from nodes import Etcd, Router, await_failover_ready, await_primary, dabbawal, faked_clock
 from processes import await_
 from retried import PENDING, UNKNOWN, kill_followers, lose_a_write, once, own_token, settled, start_pair
@@ -47,7 +47,7 @@ def a_restore_on_a_slow_clock_does_not_make_a_token_seem_new(a, b, processes):
         says(client.raw().decode(), PENDING)
     assert router.restart("--timeout", "50s").call("INCR", "count") == 101
     assert once(a, a.call("DW.TOKEN"), "INCR", "count") == 102
-    b.start()
+    declare(a, b.start())
     says(settled(a, *retry), UNKNOWN)
     await_replies((a, b), ["GET count"], ["72"])
     await_recovery(a)
@@ -177,7 +177,7 @@ def restore_after_a_fast_client(a, hub, b, *command):
     b.kill(), a.kill()
     for restore in restores:
         restore()
-    b.start()
+    declare(a, hub), declare(hub, a, b.start())
     says(settled(a, *retry), UNKNOWN, "Correct the wrong clock")
     await_recovery(a)
     says(a.restart().ask(*retry), UNKNOWN)

@@ -7,7 +7,7 @@ import sys
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from linked import apart, await_disconnected, await_replies, conflicts, exchange, link, link_both_ways, set_up
+from linked import apart, await_disconnected, await_replies, conflicts, declare, exchange, link, link_both_ways, set_up
 from markers import deliver, pull
 from nodes import dabbawal, faked_clock
 from processes import await_
@@ -71,7 +71,7 @@ def the_last_write_wins_again_once_a_fast_clock_is_gone(a, b, fast):
     shutil.rmtree(fast.kill().dir)
     fast.env = {}
     set_up(fast)
-    deliver(fast, a)
+    deliver(declare(fast, a), a)
 
     def last_write_wins(key):
         with apart(a, b):

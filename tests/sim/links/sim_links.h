@@ -249,6 +249,7 @@ _Noreturn void links_violation(struct linked_world *, const struct cluster *, co
 
 /* sim_links_lives.c */
 bool lives_end_wait_for_puller(struct linked_world *); /* returns true if there was one */
+void lives_end_wait_for_links(struct linked_world *);
 void lives_run_twin(struct linked_world *);
 void lives_unlink(struct linked_world *);
 void lives_change_family(struct linked_world *);

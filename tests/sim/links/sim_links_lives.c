@@ -53,6 +53,19 @@ bool lives_end_wait_for_puller(struct linked_world *w) {
   return true;
 }
 
+/* A cluster that shares one group of keys also has the rules of the other one. After a restore, only the operator knows
+ * that those keys were never linked. */
+void lives_end_wait_for_links(struct linked_world *w) {
+  EACH_CLUSTER(c, w) {
+    struct merge_clusters known = {0};
+    if (c->groups == BOTH_GROUPS || !cluster_engine(c)) continue;
+    MUST(c, merge_list_clusters(cluster_engine(c), &known));
+    if (known.awaited.len && known.awaited.data[0] == (uint8_t)c->name[0])
+      cluster_write_now(c, merge_decide_stop_waiting, c->name);
+    merge_clusters_free(&known);
+  }
+}
+
 /* ---- twins ----------------------------------------------------------------------------------------- */
 
 static struct linked_link *copy_link(struct linked_world *w, const struct linked_link *like) {
@@ -113,6 +126,22 @@ static void repoint(struct linked_link *l, struct cluster *c) {
   l->is_refused = l->must_refuse = false;
 }
 
+/* The twin answers at the addresses of the original for a while. */
+static void try_in_place(struct cluster *c) {
+  struct linked_world *w = c->w;
+  struct linked_link *out = NULL;
+  EACH_LINK(l, w) out = l->from == c && l->to->writes && l->to != &w->twin ? l : out;
+  if (!out) links_violation(w, c, "no unexpected error", "no cluster that writes pulls from it");
+  links_trace(w, &w->twin, "link %s finds it at the addresses of the original", out->name);
+  link_disconnect(out);
+  cluster_secure(out->to);
+  out->from = &w->twin;
+  out->must_refuse = true;
+  links_work(w, 40, false);
+  cluster_secure(out->to);
+  repoint(out, c);
+}
+
 static void replace_original(struct cluster *c, struct linked_link *added) {
   struct linked_world *w = c->w;
   cluster_secure(c);
@@ -147,6 +176,7 @@ void lives_run_twin(struct linked_world *w) {
   if (rng_percent(&w->r_fault, 30)) {
     cluster_stop(c, CLEAN_STOP);
     c->down_until = w->now + 2 * SEC;
+    try_in_place(c);
   }
   links_work(w, 150, true);
   if (rng_percent(&w->r_fault, 60)) replace_original(c, added);
@@ -180,11 +210,29 @@ static bool may_stay(struct cluster *c, unsigned i) {
          !shows_ttl(c, i);
 }
 
+static void cut_pullers(struct cluster *c) {
+  EACH_LINK(l, c->w) {
+    if (l->from != c) continue;
+    link_disconnect(l);
+    l->cut_until = UINT64_MAX;
+  }
+}
+
+/* The first puller then hears of the relinking from the others. */
+static void reconnect_pullers(struct cluster *c) {
+  uint64_t until = c->w->now + 2 * SEC;
+  EACH_LINK(l, c->w) {
+    if (l->from == c) l->cut_until = until, until = 0;
+  }
+}
+
 void lives_unlink(struct linked_world *w) {
   struct cluster *c = draw_writer(w);
   const unsigned groups = draw_groups(c);
   struct merge_unlinking x = {group_prefix(groups), DW_MERGE_FORCE};
-  if (w->late_join) come_to_rest(w);
+  const bool lags = w->seed % 7 == 0; /* the pullers have not read the cluster's last writes before the unlinking */
+  if (w->late_join || lags) come_to_rest(w);
+  if (lags) cut_pullers(c), links_work(w, 40, false);
   EACH_LINK(l, w)
   if (l->to == c && l->groups & groups) link_remove_now(l);
   cluster_secure(c);
@@ -212,6 +260,7 @@ void lives_unlink(struct linked_world *w) {
   cluster_secure(c);
   cluster_forgive(c, c->head);
   c->unlinked = 0;
+  if (lags) reconnect_pullers(c);
   w->stats->linked_unlinks++;
 }
 

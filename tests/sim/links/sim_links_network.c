@@ -115,7 +115,7 @@ void links_declare_now(struct cluster *in, struct cluster *replacement) {
   cluster_write_now(in, merge_decide_replace, &(struct merge_replacement){status.name, status.incarnation});
 }
 
-/* A link that was added again does not know that a restored or rebuilt source is at the addresses of the old one. */
+/* The operator declares a restored or rebuilt source the replacement once a link has refused it. */
 static void fail(struct linked_link *l) {
   struct linked_world *w = l->to->w;
   const bool has_stopped = l->report.state == DW_LINK_STOPPED;

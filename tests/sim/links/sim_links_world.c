@@ -227,6 +227,7 @@ static void await_rest(struct linked_world *w) {
 }
 
 void links_settle(struct linked_world *w) {
+  lives_end_wait_for_links(w);
   await_rest(w);
   for (unsigned n = 0; lives_end_wait_for_puller(w); n++) {
     if (n == CLUSTERS) links_violation(w, NULL, "liveness", "the operator cannot end the wait for a puller");

@@ -1,0 +1,89 @@
+/* Protects the homes and the stock of a cluster whose data is older than their first link (recovery.h).
+ *
+ * Such data does not show that other clusters have shared the keys since. But rules are set before links, so it does
+ * show that this was planned. A ROW_KNOWS_LINKS names the incarnation that has set the rules. A later one writes no
+ * `home` or `bounded` key that was not linked then, until a link for that key has caught up. */
+#include "engine/merge/recovery/recovery.h"
+#include "engine/role/history.h"
+
+/* A forced promotion continues the cluster in its place, so it does not count. */
+static uint64_t lineage(dw_engine *e) {
+  dw_history h = history_get(e);
+  while (h.gap == DW_GAP_FORCED) h.gap = history_gap_before(e, &h.gap_epoch);
+  return merge_incarnation_of(engine_cluster_id(e), h.gap_epoch);
+}
+
+static bool is_exclusive(struct merge_rule rule) {
+  return rule.kind == MERGE_HOME || rule.kind == MERGE_BOUNDED;
+}
+
+static bool may_be_linked_later(const struct merge_state *s, struct slice keys) {
+  return !merge_rows_match(&s->settings, ROW_LINKED, keys) && !merge_rows_match(&s->settings, ROW_UNLINKED, keys);
+}
+
+static bool has_keys_without_link(const struct merge_state *s, struct slice prefix) {
+  EACH_ROW(r, &s->settings, ROW_RULE) {
+    if (is_exclusive(r->rule) && prefixes_overlap(prefix, row_prefix(r)) &&
+        may_be_linked_later(s, narrower_prefix(r, prefix)))
+      return true;
+  }
+  return false;
+}
+
+static bool has_late_link(const struct merge_state *s) {
+  EACH_ROW(r, &s->progress, ROW_LINKED_LATE) return true;
+  return false;
+}
+
+bool lost_links_are_possible(dw_engine *e, const struct merge_state *s) {
+  const uint64_t known = merge_rows_number(&s->progress, ROW_KNOWS_LINKS);
+  return known && s->recovery.has_gap && known != lineage(e) &&
+         (has_late_link(s) || has_keys_without_link(s, (struct slice){0}));
+}
+
+bool lost_links_bring_keys(const struct merge_state *s) {
+  return has_late_link(s) && merge_has_restored_rights(s);
+}
+
+/* The others have counted the keys of an earlier incarnation already, and no catching up repairs that. They refuse all
+ * changes of this cluster, so it must not spend the keys of its other links either. */
+static bool counts_twice(const struct merge_state *s) {
+  return lost_links_bring_keys(s) &&
+         merge_knows_other_incarnation(&s->progress, (struct merge_origin){s->cluster, s->recovery.incarnation});
+}
+
+bool lost_links_cover(const struct merge_state *s, struct slice key) {
+  return is_exclusive(merge_rule_of(s, key)) &&
+         (may_be_linked_later(s, key) || merge_rows_match(&s->progress, ROW_LINKED_LATE, key) || counts_twice(s));
+}
+
+static int store_lineage(struct merge *m, dw_batch *out) {
+  const uint64_t own = lineage(m->engine);
+  if (merge_rows_number(&m->state.progress, ROW_KNOWS_LINKS) == own) return DW_OK;
+  (void)merge_rows_remove(&m->state.progress, ROW_KNOWS_LINKS, 0, (struct slice){0});
+  const int rc = merge_rows_add(&m->state.progress, &(struct merge_row){.kind = ROW_KNOWS_LINKS, .number = own});
+  return rc ? rc : merge_save_progress(m, out);
+}
+
+int lost_links_note_settings(struct merge *m, dw_batch *out) {
+  const struct merge_state *s = &m->state;
+  return !s->recovery.lacks_link && has_keys_without_link(s, (struct slice){0}) ? store_lineage(m, out) : DW_OK;
+}
+
+int lost_links_note_link(struct merge *m, dw_batch *out, struct slice prefix) {
+  if (!m->state.recovery.lacks_link || !has_keys_without_link(&m->state, prefix)) return DW_OK;
+  const struct merge_row row = merge_row_of(ROW_LINKED_LATE, prefix);
+  const int rc = merge_rows_add(&m->state.progress, &row);
+  return rc ? rc : merge_save_progress(m, out);
+}
+
+/* If the link's source knows of lost writes, its snapshot has begun an ordinary recovery. */
+bool lost_links_note_caught_up(struct merge_state *s, struct slice prefix) {
+  return s->recovery.lacks_link && !recovery_has_new_link(s, prefix) && !counts_twice(s) &&
+         merge_rows_remove(&s->progress, ROW_LINKED_LATE, 0, prefix);
+}
+
+int lost_links_dismiss(struct merge *m, dw_batch *out) {
+  (void)merge_rows_remove(&m->state.progress, ROW_LINKED_LATE, 0, (struct slice){0});
+  return store_lineage(m, out);
+}
