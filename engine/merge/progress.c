@@ -183,10 +183,11 @@ static void remove_confirmed_receipts(struct merge_state *s, bool *changed) {
 
 int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_bytes progress) {
   struct merge *m;
-  struct merge_rows rows = {0};
+  struct merge_rows rows = {0}, incarnations = {0};
   bool changed = false, moved = false;
   int rc = merge_begin(v, &m);
   if (rc == DW_OK) rc = merge_rows_decode(&rows, slice_of_bytes(progress));
+  if (rc == DW_OK) rc = merge_copy_incarnations(&m->state, &incarnations);
   const uint64_t sender = merge_rows_sender(&rows);
   for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
     const struct merge_row *r = &rows.at[i];
@@ -196,7 +197,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
       rc = merge_rows_raise(&m->state.progress, r, &changed);
     if (r->kind == ROW_LEFT) rc = merge_learn_left(&m->state, r, &changed);
     if (!merge_prefixes_match(p, row_prefix(r))) continue;
-    if (r->kind == ROW_INCARNATION) rc = merge_learn_incarnation(m, r, &changed);
+    if (r->kind == ROW_INCARNATION) rc = merge_learn_incarnation(m, &incarnations, r, &changed);
     const bool is_of_puller = r->kind == ROW_PULLER || r->kind == ROW_PULLED;
     if ((r->kind == ROW_SEEN || is_of_puller) && merge_has_left(&m->state.progress, r->holder, row_prefix(r))) continue;
     if (is_of_puller) rc = merge_rows_raise(&m->state.progress, r, &changed);
@@ -208,6 +209,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   if (rc == DW_OK) remove_confirmed_receipts(&m->state, &changed);
   if (rc == DW_OK) rc = recovery_notice_progress(m, &rows, sender, &changed);
   merge_rows_free(&rows);
+  merge_rows_free(&incarnations);
   if (changed) merge_remove_forgotten(&m->state, &changed);
   if (rc == DW_OK) home_end_waits(m, v, p, sender, &changed);
   if (changed || moved) m->trigger->loaded = false;

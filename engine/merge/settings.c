@@ -198,7 +198,7 @@ int dw_merge_get_status(dw_engine *e, dw_merge_status *out) {
   out->recovering = (s.any_linked && recovery_is_unfinished(&s)) || s.recovery.lacks_link;
   out->incarnation = s.recovery.incarnation;
   out->replaced = s.recovery.is_replaced;
-  out->restored_rights = merge_has_restored_rights(&s);
+  out->restored_rights = merge_has_restored_rights(&s) || lost_links_bring_keys(&s);
   out->older_clusters = merge_count_older(&s);
   out->puller_clock_offset_ms = merge_puller_offset_ms(e, &s);
   memcpy(out->name, s.name, sizeof out->name);

@@ -446,10 +446,12 @@ uint64_t merge_known_incarnation(const struct merge_rows *progress, uint64_t hol
 /* Returns true if the holder has known the incarnation, and has since accepted a replacement. */
 bool merge_was_replaced(const struct merge_rows *progress, uint64_t holder, struct merge_origin incarnation,
                         struct slice key);
-bool merge_knows_other_incarnation(const struct merge_rows *progress, struct merge_origin incarnation);
 uint64_t merge_replacements_hash(const struct merge_state *); /* of those that this cluster has accepted */
+/* Copies this cluster's own rows, as they are before a progress is merged. The caller frees them. */
+int merge_copy_incarnations(const struct merge_state *, struct merge_rows *out);
 /* These set *changed if the caller must save the progress. */
-int merge_learn_incarnation(struct merge *, const struct merge_row *, bool *changed);
+int merge_learn_incarnation(struct merge *, const struct merge_rows *known_before, const struct merge_row *,
+                            bool *changed);
 int merge_declare_incarnation(struct merge *, struct write_view *, uint64_t cluster, uint64_t incarnation,
                               bool *changed);
 bool merge_has_restored_rights(const struct merge_state *);

@@ -47,7 +47,7 @@ bool merge_was_replaced(const struct merge_rows *progress, uint64_t holder, stru
   return false;
 }
 
-bool merge_knows_other_incarnation(const struct merge_rows *progress, struct merge_origin incarnation) {
+static bool knows_other_incarnation(const struct merge_rows *progress, struct merge_origin incarnation) {
   EACH_ROW(r, progress, ROW_INCARNATION) {
     if (r->origin.cluster == incarnation.cluster && r->origin.id != incarnation.id) return true;
   }
@@ -84,13 +84,23 @@ static int raise_own(struct merge *m, struct merge_row row, bool *changed) {
   return merge_rows_raise(&m->state.progress, &row, changed);
 }
 
-/* A cluster that knew of no rights cannot accept an incarnation for one that shares them. */
-int merge_learn_incarnation(struct merge *m, const struct merge_row *row, bool *changed) {
+int merge_copy_incarnations(const struct merge_state *s, struct merge_rows *out) {
+  int rc = DW_OK;
+  EACH_ROW(r, &s->progress, ROW_INCARNATION) {
+    if (rc == DW_OK && r->holder == s->cluster) rc = merge_rows_add(out, r);
+  }
+  return rc;
+}
+
+/* A cluster that knew of no rights cannot accept an incarnation for one that has shared them with an earlier one. */
+int merge_learn_incarnation(struct merge *m, const struct merge_rows *known_before, const struct merge_row *row,
+                            bool *changed) {
   const struct merge_state *s = &m->state;
   bool is_new = false;
   if (row->holder == s->cluster || row->holder <= EVERY_CLUSTER) return DW_OK;
-  const bool needs_declaration =
-      row->rule.cluster && row->origin.cluster != s->cluster && merge_has_rights(s, row->origin.cluster);
+  const uint64_t known = merge_known_incarnation(known_before, s->cluster, row->origin.cluster, (struct slice){0});
+  const bool needs_declaration = row->rule.cluster && known && known != row->origin.id &&
+                                 row->origin.cluster != s->cluster && merge_has_rights(s, row->origin.cluster);
   int rc = merge_rows_raise(&m->state.progress, row, &is_new);
   if (rc == DW_OK && !needs_declaration) rc = raise_own(m, *row, &is_new);
   if (is_new && row->origin.cluster == s->cluster) merge_tasks_rescan(m->engine);
@@ -146,7 +156,7 @@ bool merge_may_be_twin(dw_engine *e, const struct merge_filter *puller, uint64_t
 
 static int refuse(const struct merge_state *s, const struct merge_row *known, const struct merge_source *source) {
   const struct merge_text name = merge_cluster_name(s, known->origin.cluster);
-  if (source->has_restored_rights)
+  if (source->has_restored_rights || source->has_keys_of_lost_link)
     return dw_fail(DW_CONFLICT,
                    "the remote cluster %s was restored with data from before its link, so its stock and home keys "
                    "would count twice. Start it empty instead, and run `dabbawal link replace`",
@@ -176,7 +186,7 @@ int merge_check_source(struct write_view *v, dw_batch *out, const struct merge_s
   if (merge_is_forgotten(s, cluster)) return merge_refuse_forgotten(s->name, merge_cluster_name(s, cluster).text);
   const struct merge_row *known = known_row(&s->progress, s->cluster, cluster, (struct slice){0});
   const struct merge_origin incarnation = {cluster, source->incarnation};
-  if (known && source->has_keys_of_lost_link && merge_knows_other_incarnation(&s->progress, incarnation))
+  if (known && source->has_keys_of_lost_link && knows_other_incarnation(&s->progress, incarnation))
     return refuse(s, known, source);
   if (!source->incarnation || (known && known->origin.id == source->incarnation)) return DW_OK;
   if (known && !may_succeed(s, source)) return refuse(s, known, source);

@@ -2,7 +2,8 @@
  *
  * Such data does not show that other clusters have shared the keys since. But rules are set before links, so it does
  * show that this was planned. A ROW_KNOWS_LINKS names the incarnation that has set the rules. A later one writes no
- * `home` or `bounded` key that was not linked then, until a link for that key has caught up. */
+ * `home` or `bounded` key that was not linked then, until the operator says that no link is lost. If the data has no
+ * such keys, it is enough that a link for them has caught up. */
 #include "engine/merge/recovery/recovery.h"
 #include "engine/role/history.h"
 
@@ -41,20 +42,22 @@ bool lost_links_are_possible(dw_engine *e, const struct merge_state *s) {
          (has_late_link(s) || has_keys_without_link(s, (struct slice){0}));
 }
 
+/* An earlier incarnation may have linked them, because another gap does not make them any newer. */
 bool lost_links_bring_keys(const struct merge_state *s) {
-  return has_late_link(s) && merge_has_restored_rights(s);
+  EACH_ROW(late, &s->progress, ROW_LINKED_LATE) {
+    EACH_ROW(r, &s->progress, ROW_RESTORED_RIGHTS) {
+      if (prefixes_overlap(row_prefix(late), row_prefix(r))) return true;
+    }
+  }
+  return false;
 }
 
-/* The others have counted the keys of an earlier incarnation already, and no catching up repairs that. They refuse all
- * changes of this cluster, so it must not spend the keys of its other links either. */
-static bool counts_twice(const struct merge_state *s) {
-  return lost_links_bring_keys(s) &&
-         merge_knows_other_incarnation(&s->progress, (struct merge_origin){s->cluster, s->recovery.incarnation});
-}
-
+/* A cluster that has counted such keys already refuses all changes of this one. So the keys of its other links must not
+ * be spent either. */
 bool lost_links_cover(const struct merge_state *s, struct slice key) {
   return is_exclusive(merge_rule_of(s, key)) &&
-         (may_be_linked_later(s, key) || merge_rows_match(&s->progress, ROW_LINKED_LATE, key) || counts_twice(s));
+         (may_be_linked_later(s, key) || merge_rows_match(&s->progress, ROW_LINKED_LATE, key) ||
+          lost_links_bring_keys(s));
 }
 
 static int store_lineage(struct merge *m, dw_batch *out) {
@@ -77,9 +80,10 @@ int lost_links_note_link(struct merge *m, dw_batch *out, struct slice prefix) {
   return rc ? rc : merge_save_progress(m, out);
 }
 
-/* If the link's source knows of lost writes, its snapshot has begun an ordinary recovery. */
+/* If the link's source knows of lost writes, its snapshot has begun an ordinary recovery. But no source can
+ * show that no other cluster has counted the restored keys already. */
 bool lost_links_note_caught_up(struct merge_state *s, struct slice prefix) {
-  return s->recovery.lacks_link && !recovery_has_new_link(s, prefix) && !counts_twice(s) &&
+  return s->recovery.lacks_link && !recovery_has_new_link(s, prefix) && !lost_links_bring_keys(s) &&
          merge_rows_remove(&s->progress, ROW_LINKED_LATE, 0, prefix);
 }
 

@@ -153,7 +153,8 @@ int recovery_check_reservation(struct write_view *v, const void *key, size_t kle
   const struct slice name = {key, klen};
   const enum merge_rule_kind kind = merge_rule_of(&merge_of(e)->state, name).kind;
   const bool spends = !refunds && (kind == MERGE_BOUNDED || kind == MERGE_HOME);
-  const int rc = spends ? recovery_check(merge_of(e), name, "confirm a reservation") : DW_OK;
+  int rc = spends ? recovery_check(merge_of(e), name, "confirm a reservation") : DW_OK;
+  if (rc == DW_OK && spends) rc = recovery_await_connection(merge_of(e), v, name);
   if (rc || kind == MERGE_BOUNDED) return rc ? rc : write_view_require_failover_safety(v);
   if (!refunds || recovery_waits(merge_of(e), name)) return DW_OK; /* the refund itself reports a recovery */
   const dw_lsn loss = recovery_last_possible_loss(e);

@@ -115,6 +115,14 @@ def a_cluster_that_knows_of_no_rights_does_not_accept_for_the_others(a, b, c):
     await_("the link", lambda: links(c)["n1"]["state"] == "streaming")
 
 
+def a_region_joins_after_a_restore_that_needed_no_declaration(a, b, c):
+    link(a, b, rules={"count": "counter"})
+    await_recovery(back_up(a)(declares=False))
+    exchange(a, b)
+    dabbawal("merge", "set", a.resp, "stock", "bounded", "--also", b.resp)
+    says(dabbawal("link", "join", c.start().resp, "n3", a.resp, b.resp, "--timeout", "50s"), "ready for clients")
+
+
 def force_promotion(old, new):
     new.follows = old
     new.start().await_lsn("applied_lsn", old.set("last", 1))
@@ -199,6 +207,22 @@ def a_write_that_cannot_wait_for_the_first_link_is_refused(a, b):
     with clock.slowed(10):
         says(a.restart().ask(*large), "TIMEOUT", "2 seconds for a link")
     assert a.call("DECRBY", "own", 400) == 100
+
+
+@clock.controlled()
+def a_replaced_cluster_that_returns_confirms_no_reservation(a, b, new):
+    open_shop(a, b)
+    reservation = a.call("DW.TOKEN")
+    a.call("DW.RESERVE", reservation, "own", 1, 3600000)
+    a.call("INCR", "own")
+    exchange(a, b)
+    replace(a, new, back_up(a), b)
+    b.freeze()
+    with clock.slowed(10), a.start().connect() as client:
+        client.send(("DW.CONFIRM", reservation))
+        a.set("later", 1)  # the confirmation has reached the log leader by now
+        b.thaw()
+        says(client.raw().decode(), REPLACED)
 
 
 # ---- data from before the link
@@ -306,23 +330,53 @@ def a_cluster_that_was_never_linked_goes_on_when_the_operator_says_so(a):
     assert_refused(back_up(a)(), "not linked yet", SPENDING[:1])
 
 
-def a_first_link_ends_the_wait_of_a_restored_cluster(a, b):
+def a_first_link_ends_the_wait_of_a_restored_cluster_without_such_keys(a, b):
+    set_up(a, b)
+    link_both_ways(back_up(a)(), b)
+    await_recovery(a)
+    assert a.call("INCR", "own") == 1
+
+
+def a_restored_cluster_that_was_never_linked_can_join(a, b):
     set_up(a, b)
     a.set("own", 500)
-    link_both_ways(back_up(a)(), b)
-    assert await_payment(a) == 100
-    await_recovery(a)
+    says(dabbawal("link", "join", back_up(a)().resp, "n1", b.resp, "--prefix", ""), "ready for clients")
+    assert a.call("DECRBY", "own", 400) == 100
 
 
-play(a_cluster_whose_stock_would_count_twice_spends_no_other_key,
-     a_restored_test_copy_does_not_take_the_place_of_its_original, a_copied_directory_does_not_take_the_place_of_its_original,
+def another_gap_does_not_hide_stock_that_would_count_twice(a, b, second):
+    pull(lose_the_link(a, b), b.start())
+    force_promotion(a, second)
+    says(dabbawal("link", "replace", second.resp, "n1", b.resp, code=1), "would count twice")
+    dabbawal("link", "add", b.resp, "second", declare(second, b).resp)
+    await_stop(b, "second", "would count twice")
+
+
+def a_source_that_never_pulled_does_not_hide_stock_that_would_count_twice(a, b, c):
+    set_up(a, b, c)
+    a.call("INCRBY", "stock", 100)
+    restore = back_up(a)
+    pull(b, a)
+    b.stop()
+    pull(restore(), c)
+    deliver(c, a)  # the progress follows the writes
+    assert_refused(a, "start empty")
+    declare(a, b.start())
+    await_stop(b.restart(), "n1", "would count twice")
+    assert b.call("GET", "stock") == "100"
+
+
+play(a_restored_test_copy_does_not_take_the_place_of_its_original, a_copied_directory_does_not_take_the_place_of_its_original,
      an_empty_cluster_does_not_take_the_place_of_its_original, link_replace_accepts_a_restore_at_the_same_addresses,
      a_cluster_without_rights_needs_no_declaration, a_home_that_the_backup_lacks_needs_the_declaration,
      a_right_that_the_puller_does_not_share_needs_the_declaration, a_cluster_that_knows_of_no_rights_does_not_accept_for_the_others,
-     forced_promotions_need_no_declaration, a_forced_promotion_stops_no_key_that_was_never_linked,
-     a_forced_promotion_does_not_hide_a_restore, a_replaced_cluster_that_returns_pays_nothing_while_its_link_catches_up,
+     a_region_joins_after_a_restore_that_needed_no_declaration, forced_promotions_need_no_declaration,
+     a_forced_promotion_stops_no_key_that_was_never_linked, a_forced_promotion_does_not_hide_a_restore,
+     a_replaced_cluster_that_returns_pays_nothing_while_its_link_catches_up,
      a_replaced_cluster_that_returns_pays_nothing_while_a_rule_differs, a_write_that_cannot_wait_for_the_first_link_is_refused,
-     a_backup_from_before_the_link_pays_nothing, only_force_accepts_a_backup_from_before_the_link,
-     a_backup_from_before_the_link_of_some_keys_protects_only_those, a_backup_from_before_a_second_link_of_the_keys_pays_nothing,
+     a_replaced_cluster_that_returns_confirms_no_reservation, a_backup_from_before_the_link_pays_nothing,
+     only_force_accepts_a_backup_from_before_the_link, a_backup_from_before_the_link_of_some_keys_protects_only_those,
+     a_cluster_whose_stock_would_count_twice_spends_no_other_key, a_backup_from_before_a_second_link_of_the_keys_pays_nothing,
      a_reservation_is_not_confirmed_before_the_recovery, a_cluster_that_was_never_linked_goes_on_when_the_operator_says_so,
-     a_first_link_ends_the_wait_of_a_restored_cluster)
+     a_first_link_ends_the_wait_of_a_restored_cluster_without_such_keys, a_restored_cluster_that_was_never_linked_can_join,
+     another_gap_does_not_hide_stock_that_would_count_twice, a_source_that_never_pulled_does_not_hide_stock_that_would_count_twice)
