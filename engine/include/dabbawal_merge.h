@@ -41,9 +41,14 @@ DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
 
 /* Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up.
  * Payments and sales that only they know of can then be made again. Unlike dw_merge_forget, it affects only this
- * cluster, and a later recovery waits for that cluster again. The cluster's own name ends its wait for the first link
- * of `home` and `bounded` keys. Errors: DW_NOT_FOUND if the name is of no such kind. */
+ * cluster, and a later recovery waits for that cluster again. The cluster's own name declares that no link is
+ * missing from restored data, or else confirms its start. Errors: DW_NOT_FOUND if the name is of no such kind. */
 DW_API int dw_merge_stop_waiting(dw_engine *, const char *name);
+
+/* If `on` is not 0, each later start or failover of this cluster must be confirmed: its home writes and sales wait
+ * until one cluster that shares the key has accepted it, and fail with DW_CONFLICT after 5 seconds. A replaced cluster
+ * that starts again then spends nothing, even if it reaches no other. It is off by default. */
+DW_API int dw_merge_confirm_starts(dw_engine *, int on);
 
 /* Declares which incarnation (dw_merge_status) is the cluster with this name. Call it in another cluster; the
  * links of accepted clusters pass it on. All clusters then refuse every other incarnation of that name, whose unsent
@@ -105,7 +110,7 @@ typedef struct {
   /* The largest distance between this node's clock and that of a cluster that has pulled from it in the last hour.
    * An earlier one counts if it delays the deletion of expired keys by more than a day. */
   uint64_t puller_clock_offset_ms;
-  uint64_t reserved[1];
+  uint64_t confirms_starts; /* see dw_merge_confirm_starts */
 } dw_merge_status;
 /* Gets the cluster's name and the state of its merging, on any node. */
 DW_API int dw_merge_get_status(dw_engine *, dw_merge_status *);

@@ -36,6 +36,8 @@ DABBAWAL_CALL(void, merge_forget, (engine & db, const std::string &name, unsigne
               detail::changed(dw_merge_forget(db.handle(), name.c_str(), flags)));
 DABBAWAL_CALL(void, merge_stop_waiting, (engine & db, const std::string &name),
               detail::changed(dw_merge_stop_waiting(db.handle(), name.c_str())));
+DABBAWAL_CALL(void, merge_confirm_starts, (engine & db, bool on),
+              detail::changed(dw_merge_confirm_starts(db.handle(), on)));
 DABBAWAL_CALL(void, merge_replace, (engine & db, const std::string &name, std::uint64_t incarnation),
               detail::changed(dw_merge_replace(db.handle(), name.c_str(), incarnation)));
 DABBAWAL_CALL(void, merge_unlink, (engine & db, std::string_view prefix, unsigned flags = 0),

@@ -212,14 +212,15 @@ int merge_find_replacement(dw_bytes progress, uint64_t cluster, uint64_t incarna
  * merge_incoming_progress. */
 int merge_incoming_receipts(struct write_view *, dw_batch *out, struct merge_prefixes, const struct merge_source *,
                             const struct buf *receipts);
-/* The decide functions of dw_merge_replace, dw_merge_stop_waiting, dw_merge_unlink and dw_merge_relink. The last needs
- * an epoch that began after the prefix was unlinked. */
+/* The decide functions of dw_merge_replace, dw_merge_stop_waiting, dw_merge_confirm_starts, dw_merge_unlink and
+ * dw_merge_relink. The last needs an epoch that began after the prefix was unlinked. */
 struct merge_replacement {
   const char *name;
   uint64_t incarnation;
 };
 int merge_decide_replace(void *merge_replacement, struct write_view *, dw_batch *out);
 int merge_decide_stop_waiting(void *name, struct write_view *, dw_batch *out);
+int merge_decide_confirm_starts(void *is_on, struct write_view *, dw_batch *out); /* takes a bool */
 struct merge_unlinking {
   dw_bytes prefix;
   unsigned flags;

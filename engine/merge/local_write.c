@@ -70,11 +70,10 @@ static int check_waiting(struct write_view *v, const void *key, size_t klen) {
 static int check_may_write(struct local *l, struct slice key) {
   const struct merge_state *s = &l->m->state;
   int rc = check_home(s, key);
-  if (rc || !(recovery_is_unfinished(s) || s->recovery.lacks_link || s->has_new_home || l->m->first_link_due_ns))
-    return rc;
+  const bool may_wait = recovery_is_unfinished(s) || s->recovery.lacks_link || s->has_new_home || s->confirms_starts;
+  if (rc || !(may_wait || l->m->first_link_due_ns)) return rc;
   if (merge_rule_of(s, key).kind != MERGE_HOME || write_view_locking(l->view)->releases) return DW_OK;
-  rc = recovery_check(l->m, key, "write as a home");
-  if (rc == DW_OK) rc = recovery_await_connection(l->m, l->view, key);
+  rc = recovery_check_spending(l->m, l->view, key, "write as a home");
   return rc ? rc : home_await_others(l->m, l->view, key);
 }
 

@@ -66,6 +66,12 @@ int dw_merge_stop_waiting(dw_engine *e, const char *name) {
   return write_settings(e, merge_decide_stop_waiting, copy);
 }
 
+int dw_merge_confirm_starts(dw_engine *e, int on) {
+  CANCEL_GUARD;
+  if (!e) return dw_fail_null("dw_merge_confirm_starts", "the engine");
+  return write_settings(e, merge_decide_confirm_starts, &(bool){on != 0});
+}
+
 int dw_merge_replace(dw_engine *e, const char *name, uint64_t incarnation) {
   CANCEL_GUARD;
   if (!e || !name) return dw_fail_null("dw_merge_replace", e ? "the name" : "the engine");
@@ -199,6 +205,7 @@ int dw_merge_get_status(dw_engine *e, dw_merge_status *out) {
   out->incarnation = s.recovery.incarnation;
   out->replaced = s.recovery.is_replaced;
   out->restored_rights = merge_has_restored_rights(&s) || lost_links_bring_keys(&s);
+  out->confirms_starts = s.confirms_starts;
   out->older_clusters = merge_count_older(&s);
   out->puller_clock_offset_ms = merge_puller_offset_ms(e, &s);
   memcpy(out->name, s.name, sizeof out->name);

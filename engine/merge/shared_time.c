@@ -122,12 +122,6 @@ bool merge_should_store_time(const struct merge_state *s, uint64_t expiry_ms) {
   return expiry_ms && (expiry_ms >= stored_ms + HOUR_MS || expiry_ms + HOUR_MS <= stored_ms) && is_only_pulled_from(s);
 }
 
-int merge_store_time(struct merge *m, uint8_t kind, uint64_t time_ms) {
-  m->trigger->loaded = false;
-  (void)merge_rows_remove(&m->state.progress, kind, 0, (struct slice){0});
-  return merge_rows_add(&m->state.progress, &(struct merge_row){.kind = kind, .number = time_ms});
-}
-
 uint64_t merge_puller_offset_ms(dw_engine *e, const struct merge_state *s) {
   struct merge *m = merge_of(e);
   const uint64_t monotonic_ms = env_mono_ms(engine_env(e)), own_ms = merge_own_ms(e);

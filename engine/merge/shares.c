@@ -57,8 +57,8 @@ static int64_t stock_within_reach(struct merge *m, struct slice key) {
 }
 
 int shares_prepare_sale(struct merge *m, struct write_view *v, struct slice key, uint64_t amount) {
-  int rc = recovery_check(m, key, "sell `bounded` stock");
-  if (rc || (rc = recovery_await_connection(m, v, key))) return rc;
+  const int rc = recovery_check_spending(m, v, key, "sell `bounded` stock");
+  if (rc) return rc;
   m->sells = true;
   const int64_t share = stock_share(&m->record, m->state.cluster), total = stock_total(&m->record);
   if (share > 0 && amount <= (uint64_t)share) return m->pending_lsn ? DW_OK : write_view_require_failover_safety(v);

@@ -158,6 +158,7 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   s->dropped_time = dropped ? dropped->number : 0;
   s->has_new_home = false;
   EACH_ROW(r, &s->progress, ROW_NEW_HOME) s->has_new_home = true;
+  s->confirms_starts = merge_rows_match(&s->settings, ROW_CONFIRMS_STARTS, (struct slice){0});
   merge_note_token_time(e, s->token_times.latest_ms);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
@@ -240,6 +241,7 @@ int merge_prepare(struct write_view *v) {
   m->marked_lsn = 0;
   m->trigger->loaded = true;
   m->trigger->in_use = m->state.settings.count != 0;
+  if (m->state.pulls && starts_needs_confirmation(m)) merge_tasks_request_mark(m->engine);
   return DW_OK;
 }
 
@@ -306,6 +308,12 @@ int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
   merge_upkeep_settings_changed(m, write_view_lsn(v));
   key_waits_wake_writes(m->engine); /* the home of their keys may have changed */
   return save(m, out, NS_MERGE_RULES, &SETTINGS_KEY, &m->state.settings);
+}
+
+int merge_store_number(struct merge *m, uint8_t kind, uint64_t number) {
+  m->trigger->loaded = false;
+  (void)merge_rows_remove(&m->state.progress, kind, 0, (struct slice){0});
+  return merge_rows_add(&m->state.progress, &(struct merge_row){.kind = kind, .number = number});
 }
 
 int merge_save_progress(struct merge *m, dw_batch *out) {

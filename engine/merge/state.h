@@ -33,7 +33,7 @@ enum merge_row_kind {
   ROW_UPGRADED = 'u',     /* all nodes of `holder` support extended records (support.c) */
   ROW_PULLER = 'p',       /* `holder`, called `name`, has pulled `prefix` from some cluster */
   /* `holder` knows the cluster of `origin` by the incarnation `origin.id`. The greatest `number` holds.
-   * `rule.cluster` is 1 if a link has accepted it because it had no rights (recovery/). */
+   * `rule.cluster` is ACCEPTED_WITHOUT_RIGHTS or 0 (recovery/). */
   ROW_INCARNATION = 'i',
   /* `holder` pulls `prefix` directly from the cluster of `origin`. Unless `origin.id` is 0, that incarnation has all
    * that `holder` got from that cluster. An odd `number` revokes that (recovery/pullers.c). */
@@ -60,7 +60,8 @@ enum merge_row_kind {
   ROW_REPLACED = 'X',    /* `holder` has accepted a replacement of this cluster, and its progress is still on the way */
   ROW_KNOWS_LINKS = 'K', /* the incarnation `number` has lost no link of `home` or `bounded` keys (recovery/) */
   ROW_LINKED_LATE = 'N', /* a later incarnation has linked `prefix`, and no link for it has caught up */
-  ROW_LEFT = 'g',        /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
+  ROW_CONFIRMS_STARTS = 'T', /* a setting: see dw_merge_confirm_starts. The operator has confirmed `origin` */
+  ROW_LEFT = 'g', /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */
@@ -68,6 +69,9 @@ enum merge_row_kind {
 
 /* As the holder of a ROW_SEEN: the origin is retired. It has ended, and all clusters have all of its writes. */
 #define EVERY_CLUSTER 1u
+/* As the `rule.cluster` of a ROW_INCARNATION: a link has accepted it without a declaration, because it had no rights.
+ */
+#define ACCEPTED_WITHOUT_RIGHTS 1u
 /* As the `origin.id` of a summary's ROW_RULE: the link carries only a part of its prefix, and delivers no move. */
 #define RULE_IS_NARROWED 1u
 /* As the `origin.cluster` of a ROW_RULE: its count comes from an earlier rule with another home. No cluster has this
@@ -182,8 +186,9 @@ struct merge_state {
   struct token_times token_times;
   bool first_bytes[256]; /* those with which a key can begin that is linked, or may have been */
   bool any_linked;
-  bool pulls;        /* it has a link */
-  bool has_new_home; /* the progress has a ROW_NEW_HOME */
+  bool pulls;           /* it has a link */
+  bool has_new_home;    /* the progress has a ROW_NEW_HOME */
+  bool confirms_starts; /* the settings have a ROW_CONFIRMS_STARTS */
   struct merge_recovery recovery;
 };
 /* Reads the state through the keyspace. */
@@ -299,8 +304,8 @@ uint64_t merge_puller_offset_ms(dw_engine *, const struct merge_state *); /* as 
 void merge_note_primary(dw_engine *, const struct merge_state *);         /* call it at the start of each epoch */
 uint64_t merge_fastest_ms(dw_engine *); /* the fastest clock of a source, or UINT64_MAX if none is known */
 bool merge_should_store_time(const struct merge_state *, uint64_t expiry_ms); /* as the ROW_CONFIRMED_TIME */
-/* Replaces the only row of that kind. The caller saves the progress. */
-int merge_store_time(struct merge *, uint8_t kind, uint64_t time_ms);
+/* Replaces the only row of that kind in the progress, which the caller saves. */
+int merge_store_number(struct merge *, uint8_t kind, uint64_t number);
 
 /* Gets the leader's or the worker's state for a decide function of this folder. The write is then not treated as a
  * local write. It sets the pointer even if it fails. */

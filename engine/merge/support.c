@@ -177,7 +177,7 @@ static int decide_pullers(void *arg, struct write_view *v, dw_batch *out) {
   rc = merge_rows_raise_all(&m->state.progress, rows, &changed);
   if (rc || !changed) return rc;
   if (recovery_is_unfinished(&m->state)) merge_tasks_rescan(m->engine);
-  merge_upkeep_settings_changed(m, write_view_lsn(v)); /* for merge_store_time and `knows_pullers` */
+  merge_upkeep_settings_changed(m, write_view_lsn(v)); /* for the ROW_CONFIRMED_TIME and `knows_pullers` */
   return merge_save_progress(m, out);
 }
 

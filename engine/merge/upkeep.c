@@ -218,9 +218,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   int rc = merge_begin(v, &m);
   if (rc == DW_OK && write_view_epoch(v) != u->epoch) rc = dw_fail(DW_STALE, "this node's role has changed");
   if (rc == DW_OK && u->announces) rc = merge_announce_support(m, &u->pullers);
-  if (rc == DW_OK && u->stores_time) rc = merge_store_time(m, ROW_CONFIRMED_TIME, u->now_ms);
-  if (rc == DW_OK && u->stores_lead) rc = merge_store_time(m, ROW_CLOCK_LEAD, u->lead_ms);
-  if (rc == DW_OK && u->loss_ms) rc = merge_store_time(m, ROW_LOSS_TIME, u->loss_ms);
+  if (rc == DW_OK && u->stores_time) rc = merge_store_number(m, ROW_CONFIRMED_TIME, u->now_ms);
+  if (rc == DW_OK && u->stores_lead) rc = merge_store_number(m, ROW_CLOCK_LEAD, u->lead_ms);
+  if (rc == DW_OK && u->loss_ms) rc = merge_store_number(m, ROW_LOSS_TIME, u->loss_ms);
   u->next_slots = 0;
   for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && !u->next_slots && take_bytes(&rest, &key);)
     rc = u->adopting ? adopt(m, v, out, key) : collect(m, v, out, key, &dropped);

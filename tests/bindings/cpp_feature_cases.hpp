@@ -350,6 +350,8 @@ START_TEST(a_link_merges_and_logs_conflicts) {
   multi::merge_replace(west, "east", multi::merge_get_status(west).incarnation);
   multi::merge_forget(west, "east", DW_MERGE_FORCE);
   ck_assert(!multi::try_merge_relink(west, "") && !multi::try_merge_stop_waiting(west, "north"));
+  multi::merge_confirm_starts(west, true);
+  ck_assert(multi::merge_get_status(west).confirms_starts);
   multi::merge_unlink(west, "", DW_MERGE_FORCE);
   ck_assert(multi::merge_get_status(west).unlinked_prefixes == 1);
 }

@@ -99,7 +99,7 @@ int merge_learn_incarnation(struct merge *m, const struct merge_rows *known_befo
   bool is_new = false;
   if (row->holder == s->cluster || row->holder <= EVERY_CLUSTER) return DW_OK;
   const uint64_t known = merge_known_incarnation(known_before, s->cluster, row->origin.cluster, (struct slice){0});
-  const bool needs_declaration = row->rule.cluster && known && known != row->origin.id &&
+  const bool needs_declaration = row->rule.cluster == ACCEPTED_WITHOUT_RIGHTS && known && known != row->origin.id &&
                                  row->origin.cluster != s->cluster && merge_has_rights(s, row->origin.cluster);
   int rc = merge_rows_raise(&m->state.progress, row, &is_new);
   if (rc == DW_OK && !needs_declaration) rc = raise_own(m, *row, &is_new);
@@ -112,10 +112,14 @@ static int accept_incarnation(struct merge *m, struct write_view *v, struct merg
                               bool *changed) {
   const struct merge_row *known =
       known_row(&m->state.progress, m->state.cluster, incarnation.cluster, (struct slice){0});
-  if (known && known->origin.id == incarnation.id && !(is_declared && known->rule.cluster)) return DW_OK;
+  const bool is_known = known && known->origin.id == incarnation.id;
+  if (is_known && !(is_declared && known->rule.cluster == ACCEPTED_WITHOUT_RIGHTS)) return DW_OK;
   const uint64_t number = greatest(REPLACEMENT + merge_write_ms(v), known ? known->number + 1 : 0);
   m->trigger->loaded = false;
-  return raise_own(m, (struct merge_row){.origin = incarnation, .number = number, .rule.cluster = !is_declared},
+  return raise_own(m,
+                   (struct merge_row){.origin = incarnation,
+                                      .number = number,
+                                      .rule.cluster = is_declared ? 0 : ACCEPTED_WITHOUT_RIGHTS},
                    changed);
 }
 
@@ -196,35 +200,4 @@ int merge_check_source(struct write_view *v, dw_batch *out, const struct merge_s
   rc = known ? accept_incarnation(m, v, incarnation, !source->may_be_twin, &changed)
              : raise_own(m, first_contact, &changed);
   return rc ? rc : merge_save_progress(m, out);
-}
-
-/* ---- a replaced cluster that starts again ---------------------------------------------------------- */
-
-int merge_find_replacement(dw_bytes progress, uint64_t cluster, uint64_t incarnation, dw_bytes prefix, bool *found) {
-  struct merge_rows rows = {0};
-  const int rc = merge_rows_decode(&rows, slice_of_bytes(progress));
-  *found = merge_was_replaced(&rows, merge_rows_sender(&rows), (struct merge_origin){cluster, incarnation},
-                              slice_of_bytes(prefix));
-  merge_rows_free(&rows);
-  return rc;
-}
-
-/* The source's own row must follow its changes, which can take long. */
-int merge_note_connection(struct write_view *v, dw_batch *out, const struct merge_source *source) {
-  const struct merge_row notice = {.kind = ROW_REPLACED, .holder = get_u64(source->origin.cluster)};
-  struct merge *m;
-  bool changed = false;
-  int rc = merge_begin(v, &m);
-  if (m->first_link_due_ns) write_trigger_wake(v);
-  m->first_link_due_ns = 0;
-  if (rc == DW_OK && source->has_replaced_puller) rc = merge_rows_raise(&m->state.progress, &notice, &changed);
-  return rc || !changed ? rc : merge_save_progress(m, out);
-}
-
-int recovery_await_connection(struct merge *m, struct write_view *v, struct slice key) {
-  if (m->first_link_due_ns && engine_mono_ns(m->engine) >= m->first_link_due_ns) m->first_link_due_ns = 0;
-  if (!m->first_link_due_ns) return DW_OK;
-  if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
-  return dw_fail(DW_TIMEOUT, "nothing was written: this primary has just begun, and waits up to 2 seconds for a link "
-                             "before it writes as a home or sells stock; try again");
 }

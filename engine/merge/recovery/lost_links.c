@@ -7,15 +7,17 @@
 #include "engine/merge/recovery/recovery.h"
 #include "engine/role/history.h"
 
+#define UNKNOWN_LINEAGE 1u /* as the ROW_KNOWS_LINKS of rules that an earlier release has set */
+
 /* A forced promotion continues the cluster in its place, so it does not count. */
-static uint64_t lineage(dw_engine *e) {
+static uint64_t last_unforced_gap(dw_engine *e) {
   dw_history h = history_get(e);
   while (h.gap == DW_GAP_FORCED) h.gap = history_gap_before(e, &h.gap_epoch);
-  return merge_incarnation_of(engine_cluster_id(e), h.gap_epoch);
+  return h.gap_epoch;
 }
 
-static bool is_exclusive(struct merge_rule rule) {
-  return rule.kind == MERGE_HOME || rule.kind == MERGE_BOUNDED;
+static uint64_t lineage(dw_engine *e) {
+  return merge_incarnation_of(engine_cluster_id(e), last_unforced_gap(e));
 }
 
 static bool may_be_linked_later(const struct merge_state *s, struct slice keys) {
@@ -24,7 +26,7 @@ static bool may_be_linked_later(const struct merge_state *s, struct slice keys) 
 
 static bool has_keys_without_link(const struct merge_state *s, struct slice prefix) {
   EACH_ROW(r, &s->settings, ROW_RULE) {
-    if (is_exclusive(r->rule) && prefixes_overlap(prefix, row_prefix(r)) &&
+    if (rule_is_exclusive(r->rule) && prefixes_overlap(prefix, row_prefix(r)) &&
         may_be_linked_later(s, narrower_prefix(r, prefix)))
       return true;
   }
@@ -36,10 +38,11 @@ static bool has_late_link(const struct merge_state *s) {
   return false;
 }
 
+/* An earlier release has stored no row. Its rules are older than any gap that no recovery has handled yet. */
 bool lost_links_are_possible(dw_engine *e, const struct merge_state *s) {
+  if (!s->recovery.has_gap || !(has_late_link(s) || has_keys_without_link(s, (struct slice){0}))) return false;
   const uint64_t known = merge_rows_number(&s->progress, ROW_KNOWS_LINKS);
-  return known && s->recovery.has_gap && known != lineage(e) &&
-         (has_late_link(s) || has_keys_without_link(s, (struct slice){0}));
+  return known ? known != lineage(e) : last_unforced_gap(e) > s->recovery.passed_gap;
 }
 
 /* An earlier incarnation may have linked them, because another gap does not make them any newer. */
@@ -55,22 +58,27 @@ bool lost_links_bring_keys(const struct merge_state *s) {
 /* A cluster that has counted such keys already refuses all changes of this one. So the keys of its other links must not
  * be spent either. */
 bool lost_links_cover(const struct merge_state *s, struct slice key) {
-  return is_exclusive(merge_rule_of(s, key)) &&
+  return rule_is_exclusive(merge_rule_of(s, key)) &&
          (may_be_linked_later(s, key) || merge_rows_match(&s->progress, ROW_LINKED_LATE, key) ||
           lost_links_bring_keys(s));
 }
 
-static int store_lineage(struct merge *m, dw_batch *out) {
-  const uint64_t own = lineage(m->engine);
-  if (merge_rows_number(&m->state.progress, ROW_KNOWS_LINKS) == own) return DW_OK;
-  (void)merge_rows_remove(&m->state.progress, ROW_KNOWS_LINKS, 0, (struct slice){0});
-  const int rc = merge_rows_add(&m->state.progress, &(struct merge_row){.kind = ROW_KNOWS_LINKS, .number = own});
+static int store_lineage(struct merge *m, dw_batch *out, uint64_t number) {
+  if (merge_rows_number(&m->state.progress, ROW_KNOWS_LINKS) == number) return DW_OK;
+  const int rc = merge_store_number(m, ROW_KNOWS_LINKS, number);
   return rc ? rc : merge_save_progress(m, out);
+}
+
+int lost_links_note_gap(struct merge *m, dw_batch *out) {
+  const bool lacks_row = m->state.recovery.lacks_link && !merge_rows_number(&m->state.progress, ROW_KNOWS_LINKS);
+  return lacks_row ? store_lineage(m, out, UNKNOWN_LINEAGE) : DW_OK;
 }
 
 int lost_links_note_settings(struct merge *m, dw_batch *out) {
   const struct merge_state *s = &m->state;
-  return !s->recovery.lacks_link && has_keys_without_link(s, (struct slice){0}) ? store_lineage(m, out) : DW_OK;
+  return !s->recovery.lacks_link && has_keys_without_link(s, (struct slice){0})
+             ? store_lineage(m, out, lineage(m->engine))
+             : DW_OK;
 }
 
 int lost_links_note_link(struct merge *m, dw_batch *out, struct slice prefix) {
@@ -89,5 +97,5 @@ bool lost_links_note_caught_up(struct merge_state *s, struct slice prefix) {
 
 int lost_links_dismiss(struct merge *m, dw_batch *out) {
   (void)merge_rows_remove(&m->state.progress, ROW_LINKED_LATE, 0, (struct slice){0});
-  return store_lineage(m, out);
+  return store_lineage(m, out, lineage(m->engine));
 }

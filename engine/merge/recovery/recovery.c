@@ -74,7 +74,8 @@ static int put_owner(struct merge *m, dw_batch *out, struct hash128 id) {
   put_u64(gap, history_get(m->engine).gap_epoch);
   if (r->has_owner && hash128_eq(&r->owner, &id) && r->passed_gap == get_u64(gap)) return DW_OK;
   m->trigger->loaded = false;
-  const int rc = get_u64(gap) ? batch_put_in(out, NS_CLUSTER, gap_key.data, gap_key.n, gap, sizeof gap) : DW_OK;
+  int rc = lost_links_note_gap(m, out);
+  if (rc == DW_OK && get_u64(gap)) rc = batch_put_in(out, NS_CLUSTER, gap_key.data, gap_key.n, gap, sizeof gap);
   return rc ? rc : batch_put_in(out, NS_CLUSTER, owner_key.data, owner_key.n, &id, sizeof id);
 }
 

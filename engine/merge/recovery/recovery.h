@@ -22,6 +22,10 @@ static inline bool recovery_is_unfinished(const struct merge_state *s) {
   return s->recovery.is_needed || s->recovery.awaits_puller;
 }
 
+static inline bool rule_is_exclusive(struct merge_rule rule) {
+  return rule.kind == MERGE_HOME || rule.kind == MERGE_BOUNDED;
+}
+
 /* Returns the rights that must wait for the cluster or the link of this row of the progress. */
 enum { STOCK_WAITS = 1, OTHER_RIGHTS_WAIT = 2 };
 unsigned recovery_waits_for(dw_engine *, const struct merge_state *, const struct merge_row *);
@@ -33,6 +37,10 @@ bool recovery_awaits_others(dw_engine *, const struct merge_state *, struct slic
 
 /* Returns a cluster that pulls keys of the prefix and has confirmed no epoch that ends after the LSN, or 0. */
 uint64_t recovery_find_unconfirmed(dw_engine *, const struct merge_state *, dw_lsn, struct slice prefix);
+
+/* retries.c. The same as a truth value, for an epoch that begins at the LSN. It can count those that only pull. */
+bool recovery_lacks_confirmation(dw_engine *, const struct merge_state *, dw_lsn, struct slice prefix,
+                                 bool counts_pullers);
 
 int token_times_read(const struct keyspace *, struct token_times *);
 /* Returns the latest time that the token of a write can have, if that write was made by `now_ms`. */
@@ -79,14 +87,20 @@ bool lost_links_note_caught_up(struct merge_state *, struct slice prefix); /* if
 int lost_links_note_settings(struct merge *, dw_batch *out);                  /* after they have changed */
 int lost_links_note_link(struct merge *, dw_batch *out, struct slice prefix); /* before the prefix is linked */
 int lost_links_dismiss(struct merge *, dw_batch *out);                        /* the operator knows that none is lost */
-/* For a write that uses a right. Just after a start, it makes the write wait for a link, which would tell whether this
- * cluster has been replaced meanwhile. It returns DW_TIMEOUT for a write that cannot wait. */
-int recovery_await_connection(struct merge *, struct write_view *, struct slice key);
+int lost_links_note_gap(struct merge *, dw_batch *out); /* before the last gap is recorded as passed */
+
+/* starts.c. The first returns true if another cluster or the operator must confirm this epoch. The second is the
+ * operator's confirmation, and requires that. */
+bool starts_needs_confirmation(const struct merge *);
+int starts_confirm(struct merge *, struct write_view *, dw_batch *out);
 
 /* Returns true if this cluster must catch up before it uses its rights to the key. */
 bool recovery_waits(const struct merge *, struct slice key);
 /* Returns DW_CONFLICT in that case. `action` completes "it cannot" in the message. */
 int recovery_check(const struct merge *, struct slice key, const char *action);
+/* The same for a write that pays or sells. After a start, it also waits to hear whether this cluster has been replaced
+ * meanwhile, and can then return DW_TIMEOUT too. */
+int recovery_check_spending(struct merge *, struct write_view *, struct slice key, const char *action);
 /* Call it before `joined` replaces the loaded record. If that brings back a lost write, it records the loss. The write
  * may have been a refund or a confirmation, so the key's open reservations then lose their refunds. */
 int recovery_note_returned_write(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);

@@ -184,13 +184,13 @@ bool recovery_waits(const struct merge *m, struct slice key) {
 
 int recovery_check(const struct merge *m, struct slice key, const char *action) {
   const struct merge_state *s = &m->state;
-  const struct merge_row *r = find_wait(m, key);
   if (recovery_may_lack_link(s, key))
-    return dw_fail(
-        DW_CONFLICT,
-        "nothing was done: some keys were not linked yet in this restored data. If they were linked later, start "
-        "empty and run `dabbawal link replace`. If not, run `dabbawal merge stop-waiting NODE %s`",
-        s->name);
+    return dw_fail(DW_CONFLICT,
+                   "nothing was done: keys were not linked yet when this data was backed up or copied. If they were "
+                   "linked later, start "
+                   "empty and run `dabbawal link replace`. If not, run `dabbawal merge stop-waiting NODE %s`",
+                   s->name);
+  const struct merge_row *r = find_wait(m, key);
   if (!r && !awaits_list_of_pullers(m, key)) return DW_OK;
   if (!r)
     return dw_fail(DW_CONFLICT,

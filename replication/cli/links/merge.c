@@ -160,8 +160,14 @@ cli_table cli_merge = {
   {"merge", "stop-waiting", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
    "recover without the writes of a one-way link",
    "Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up. merge status lists what "
-   "the cluster waits for. Its own name stands for keys that were not linked yet in its backup. Payments and sales that only they know of can then be made again." TO_PRIMARY, NO_FLAGS,
+   "the cluster waits for. Payments and sales that only they know of can then be made again. The cluster's own name declares that no link is missing "
+   "from restored data, or else confirms its start." TO_PRIMARY, NO_FLAGS,
    .data = WORDS("DW.MERGE", "STOPWAITING")},
+  {"merge", "confirm-starts", "NODE on|off", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
+   "keep a replaced cluster from spending again",
+   "With on, home writes and sales wait after each start or failover of NODE's cluster, until one cluster that shares the key has "
+   "accepted it. If none is reachable, merge stop-waiting ends the wait. Set it in every cluster." TO_PRIMARY, NO_FLAGS,
+   .data = WORDS("DW.MERGE", "CONFIRMSTARTS")},
   {"merge", "replace", "NODE CLUSTER INCARNATION", 3, 3, cli_forward, CLI_ACTS | CLI_DIALS,
    "declare which cluster has a name",
    "Makes all linked clusters accept this incarnation of CLUSTER, and refuse every other one, which must never run again. Run it "

@@ -47,7 +47,7 @@ struct region {
   char *nodes, name[DW_CLUSTER_NAME_BYTES], incarnation[24];
   char sharing[NAMES_BYTES], pulling[NAMES_BYTES], unrelated[NAMES_BYTES], awaited[NAMES_BYTES]; /* of DW.MERGE STATUS */
   const char *login;
-  bool is_linked, knows_others, knows_name, recovering, replaced, restored_rights;
+  bool is_linked, knows_others, knows_name, recovering, replaced, restored_rights, confirms_starts;
   struct { size_t count; struct link at[DW_MAX_LINKS]; } links;
   struct { size_t count; struct rule at[DW_MAX_MERGE_RULES]; } rules;
   struct prefixes shared; /* with the new cluster */
@@ -139,6 +139,7 @@ static int take_status(void *region, const struct record *from) {
   r->is_linked = record_number(from, "linked_prefixes"), r->knows_others = record_number(from, "clusters");
   r->recovering = record_number(from, "recovering"), r->replaced = record_number(from, "replaced");
   r->restored_rights = record_number(from, "restored_rights");
+  r->confirms_starts = record_number(from, "confirms_starts");
   return DW_OK;
 }
 
@@ -426,6 +427,14 @@ static int copy_rules(void) {
   return rc;
 }
 
+static int copy_confirm_starts(void) {
+  EACH_OTHER(r) {
+    if (r->confirms_starts && !job.fresh->confirms_starts)
+      return change(job.fresh, WORDS("DW.MERGE", "CONFIRMSTARTS", "ON"), "turn on confirm-starts, as in %s", r->name);
+  }
+  return DW_OK;
+}
+
 static int add_link(const struct region *r, const struct link *l, const char *name, const char *remotes,
                     const char *verb) {
   const char *words[13 + 2 * DW_MAX_LINK_PREFIXES] = {"DW.LINK", "ADD",   name,       remotes,
@@ -537,7 +546,7 @@ static int run_steps(void) {
                 "refuse home writes and sales until it has caught up");
   if (rc == DW_OK && job.replaces) rc = change(n, WORDS("DW.GOON"), "resume key expiry, if a restore has frozen it");
   if (rc == DW_OK && link_flag.force && has_name(n->awaited, job.name)) rc = accept_keys_without_link();
-  if (rc || (rc = copy_rules())) return rc;
+  if (rc || (rc = copy_rules()) || (rc = copy_confirm_starts())) return rc;
   EACH_OTHER(r) if ((rc = connect_to(n, r, &r->shared))) return rc;
   EACH_OTHER(r) {
     if (job.replaces && r->knows_name)

@@ -607,7 +607,7 @@ dw_merge_status = Struct(
     older_clusters=U64,
     unlinked_prefixes=U64,
     puller_clock_offset_ms=U64,
-    reserved=Array(U64, 1),
+    confirms_starts=U64,
 )
 dw_conflict = Struct(
     records.Conflict,
@@ -942,6 +942,7 @@ dw_cluster_set = Function("dw_cluster_set", INT, ADDRESS, TEXT, TEXT, Pointer(dw
 dw_merge_set_name = Function("dw_merge_set_name", INT, ADDRESS, TEXT)
 dw_merge_forget = Function("dw_merge_forget", INT, ADDRESS, TEXT, U32)
 dw_merge_stop_waiting = Function("dw_merge_stop_waiting", INT, ADDRESS, TEXT)
+dw_merge_confirm_starts = Function("dw_merge_confirm_starts", INT, ADDRESS, INT)
 dw_merge_replace = Function("dw_merge_replace", INT, ADDRESS, TEXT, U64)
 dw_merge_unlink = Function("dw_merge_unlink", INT, ADDRESS, DATA, U32)
 dw_merge_relink = Function("dw_merge_relink", INT, ADDRESS, DATA, U32)

@@ -225,6 +225,9 @@ class Administration(Node):
     def merge_stop_waiting(self, name: Data) -> None:
         self._change(_c.dw_merge_stop_waiting, name)
 
+    def merge_confirm_starts(self, on: bool) -> None:
+        self._change(_c.dw_merge_confirm_starts, int(on))
+
     def merge_replace(self, name: Data, incarnation: int) -> None:
         self._change(_c.dw_merge_replace, name, incarnation)
 

@@ -474,6 +474,7 @@ class MergeStatus:
     older_clusters: int
     unlinked_prefixes: int
     puller_clock_offset_ms: int
+    confirms_starts: int
 
 
 @dataclass(frozen=True)

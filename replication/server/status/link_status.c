@@ -25,6 +25,8 @@ const struct field_spec merge_fields[] = {
      "Clusters that share linked keys and lack the feature extended-merge, which may include this one."},
     {FIELD(dw_merge_status, puller_clock_offset_ms), METRIC_SECONDS, "link_puller_clock_offset_seconds",
      "The largest distance between this node's clock and that of a cluster that has pulled from it in the last hour."},
+    {FIELD(dw_merge_status, confirms_starts), METRIC_GAUGE, "link_confirms_starts",
+     "1 if another cluster must confirm each start of this one."},
     {0}};
 
 /* @rows multi_primary.links[] */

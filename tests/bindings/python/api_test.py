@@ -516,6 +516,8 @@ class Clusters(Case):
         self.assertRaises(d.NotFound, east.merge_forget, "north", force=True)
         self.assertRaises(d.NotFound, east.merge_replace, "north", east.merge_status().incarnation)
         self.assertRaises(d.NotFound, east.merge_stop_waiting, "north")
+        east.merge_confirm_starts(True)
+        self.assertEqual(east.merge_status().confirms_starts, 1)
         self.assertRaises(d.NotFound, east.merge_relink, "")
         east.merge_unlink("", force=True)
         self.assertEqual(east.merge_status().unlinked_prefixes, 1)

@@ -14,6 +14,7 @@ from processes import await_
 from scenes import play, says
 
 REPLACED = "has accepted a replacement of this one"
+UNCONFIRMED = "confirms its start"
 SPENDING = ("DECRBY own 400", "DECRBY stock 1")
 
 
@@ -225,6 +226,70 @@ def a_replaced_cluster_that_returns_confirms_no_reservation(a, b, new):
         says(client.raw().decode(), REPLACED)
 
 
+def confirm_starts(*nodes):
+    for node in nodes:
+        dabbawal("merge", "confirm-starts", node.resp, "on")
+
+
+def a_replaced_cluster_that_confirms_starts_pays_nothing_alone(a, b, new):
+    confirm_starts(*(node.start() for node in (a, b)))
+    open_shop(a, b)
+    reservation = a.call("DW.TOKEN")
+    a.call("DW.RESERVE", reservation, "stock", 1, 3600000)
+    a.stop()
+    await_disconnected(a, b)
+    dabbawal("link", "replace", new.start().resp, "n1", b.resp)
+    assert merge_status(new)["confirms_starts"] and await_payment(new) == 100
+    b.stop()
+    assert_refused(a.start(), UNCONFIRMED, (*SPENDING, f"DW.CONFIRM {reservation}"))
+    says(a.ask("MSET", *(word for number in range(5000) for word in (f"other:{number}", 1)), "own", 0), UNCONFIRMED)
+    assert a.call("INCR", "count") == 1
+    b.start()
+    await_("the notice", lambda: merge_status(a)["replaced"])
+    dabbawal("merge", "stop-waiting", a.resp, "n1")
+    assert_refused(a, REPLACED)
+
+
+def a_replaced_source_that_confirms_starts_pays_nothing(a, b, new):
+    set_up(a, b)
+    confirm_starts(a)
+    a.set("own", 500)
+    pull(b, a)
+    assert a.restart().call("DECRBY", "own", 0) == 500  # its puller confirms the start
+    replace(a, new, back_up(a), b)
+    assert_refused(a.start(), UNCONFIRMED, SPENDING[:1])
+
+
+def one_cluster_or_the_operator_confirms_a_start(a, b, c):
+    link(a, b, c)
+    confirm_starts(a)
+    c.stop()
+    assert a.restart().call("INCR", "own") == 1
+    b.stop()
+    assert a.call("INCR", "own") == 2
+    assert_refused(a.kill().start(), UNCONFIRMED, SPENDING[:1])
+    dabbawal("merge", "stop-waiting", a.resp, "n1")
+    assert a.call("INCR", "own") == 3
+    assert_refused(a.restart(), UNCONFIRMED, SPENDING[:1])
+    says(dabbawal("merge", "confirm-starts", a.resp, "no", code=None), "on or off")
+    dabbawal("merge", "confirm-starts", a.resp, "off")
+    assert a.call("INCR", "own") == 4
+
+
+def a_start_is_confirmed_only_for_the_keys_that_a_cluster_shares(a, b, c):
+    set_up(a, b, c, rules={"own": "home:n1"})
+    confirm_starts(a)
+    for other, prefix in ((b, "own:b"), (c, "own:c")):
+        for node, source in ((a, other), (other, a)):
+            dabbawal("link", "add", node.resp, source.name, source.resp, "--prefix", "tick", "--prefix", prefix)
+        exchange(a, other)
+    c.stop()
+    assert a.restart().pipeline("INCR own:b", "INCR own:local") == [1, 1]
+    assert_refused(a, UNCONFIRMED, ["INCR own:c"])
+    dabbawal("merge", "forget", a.resp, "n3")
+    await_("the rights", lambda: a.ask("INCR", "own:c") == 1)
+
+
 # ---- data from before the link
 
 def lose_the_link(a, b):
@@ -244,7 +309,7 @@ def a_backup_from_before_the_link_pays_nothing(a, b):
     assert_refused(a.kill().start(), "not linked yet", writes)
     assert a.pipeline("GET own", "INCR own:free", "INCR other") == ["500", 1, 1]
     assert merge_status(a)["awaited"] == "n1"
-    says(findings(a), "link-recovery", "its own name")
+    says(findings(a), "link-recovery", "this cluster itself")
     a.call("DW.MERGE", "SET", "own:longer", "home:n1")
     assert_refused(a, "not linked yet", ["INCR own:longer"])
     dabbawal("link", "add", a.resp, "n2", b.resp)
@@ -375,6 +440,8 @@ play(a_restored_test_copy_does_not_take_the_place_of_its_original, a_copied_dire
      a_replaced_cluster_that_returns_pays_nothing_while_its_link_catches_up,
      a_replaced_cluster_that_returns_pays_nothing_while_a_rule_differs, a_write_that_cannot_wait_for_the_first_link_is_refused,
      a_replaced_cluster_that_returns_confirms_no_reservation, a_backup_from_before_the_link_pays_nothing,
+     a_replaced_cluster_that_confirms_starts_pays_nothing_alone, a_replaced_source_that_confirms_starts_pays_nothing,
+     one_cluster_or_the_operator_confirms_a_start, a_start_is_confirmed_only_for_the_keys_that_a_cluster_shares,
      only_force_accepts_a_backup_from_before_the_link, a_backup_from_before_the_link_of_some_keys_protects_only_those,
      a_cluster_whose_stock_would_count_twice_spends_no_other_key, a_backup_from_before_a_second_link_of_the_keys_pays_nothing,
      a_reservation_is_not_confirmed_before_the_recovery, a_cluster_that_was_never_linked_goes_on_when_the_operator_says_so,

@@ -135,12 +135,30 @@ def an_upgrade_does_not_stop_a_source_that_went_on_without_lost_writes(a, b):
     assert a.call("INCR", "own") == 1
 
 
+def a_backup_of_the_older_release_from_before_the_link_pays_nothing(a):
+    a.programs = older_programs
+    set_up(a, rules=RULES)
+    a.set("own", 500)
+    url = f"file://{a.processes.dir}/archive"
+    dabbawal("backup", url, "--from", a.resp)
+    upgrade(a)
+    assert a.call("DECRBY", "own", 400) == 100
+    shutil.rmtree(a.kill().dir)
+    dabbawal("restore", url, a.dir, "--go-on")
+    for change in (("DW.MERGE", "SET", "views", "counter"), ("PING",)):
+        says(a.start().ask("DECRBY", "own", 400), "not linked yet")
+        a.call(*change)
+        a.kill()
+    dabbawal("merge", "stop-waiting", a.start().resp, "n1")
+    assert a.restart().call("DECRBY", "own", 400) == 100
+
+
 with Processes("older-release") as building:
     older_programs = build_release(SOURCE, "9fddb84", building.dir)
     if older_programs:
         play(the_new_behaviour_waits_for_a_cluster_behind_a_hub, the_new_behaviour_waits_for_the_end_of_one_way_links,
              a_later_puller_with_an_older_release_stops_only_its_own_link, a_region_is_replaced_beside_one_with_an_older_release,
              a_restored_source_waits_only_until_an_older_puller_connects, an_upgrade_does_not_stop_a_source_that_went_on_without_lost_writes,
-             a_backup_of_the_older_release_knows_its_pullers)
+             a_backup_of_the_older_release_knows_its_pullers, a_backup_of_the_older_release_from_before_the_link_pays_nothing)
     else:
         skip("this copy of the source does not have the commit 9fddb84")

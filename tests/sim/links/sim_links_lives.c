@@ -142,11 +142,33 @@ static void try_in_place(struct cluster *c) {
   repoint(out, c);
 }
 
+/* The operator treats its links like those that have refused it. */
+static void shut_down(struct cluster *c) {
+  cluster_secure(c);
+  cluster_stop(c, CLEAN_STOP);
+  c->down_until = UINT64_MAX;
+  EACH_LINK(l, c->w) l->is_refused |= l->from == c || l->to == c;
+}
+
+static void start_alone(struct cluster *c) {
+  EACH_LINK(l, c->w) {
+    if (l->from == c || l->to == c) link_disconnect(l), l->cut_until = UINT64_MAX;
+  }
+  c->down_until = 0;
+  cluster_secure(c);
+  clients_write(c); /* the default wait for a link begins with the first write */
+  cluster_secure(c);
+  c->w->now += 3 * SEC;
+}
+
 static void replace_original(struct cluster *c, struct linked_link *added) {
   struct linked_world *w = c->w;
+  const bool returns_alone = w->seed % 5 == 0; /* the original is down meanwhile, and confirms its starts */
   cluster_secure(c);
   cluster_secure(added->to);
+  if (returns_alone) cluster_write_now(c, merge_decide_confirm_starts, &(bool){true});
   change_places(c, &w->twin);
+  if (returns_alone) shut_down(&w->twin);
   added->must_refuse = added->is_refused = false;
   links_declare_now(added->to, c);
   cluster_secure(added->to);
@@ -160,10 +182,12 @@ static void replace_original(struct cluster *c, struct linked_link *added) {
     }
   }
   come_to_rest(w);
-  links_trace(w, &w->twin, "it must know by now that it was replaced");
+  links_trace(w, &w->twin, "it must use no right from now on");
   w->twin.lacks_rights = BOTH_GROUPS;
+  if (returns_alone) start_alone(&w->twin);
   for (unsigned i = 0; i < ITEMS; i++) clients_write_item(&w->twin, i);
   links_work(w, 20, false);
+  if (returns_alone) links_heal(w);
 }
 
 void lives_run_twin(struct linked_world *w) {

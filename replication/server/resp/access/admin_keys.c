@@ -25,7 +25,8 @@ static const struct {
     {" dw.merge|set dw.merge|remove dw.merge|unlink dw.merge|relink dw.resolver|set dw.resolver|remove ", NAMED_PREFIX,
      READ_AND_WRITE, false},
     /* A link also brings erasures, whatever its prefixes. */
-    {" dw.link|add dw.link|pause dw.link|resume dw.link|remove dw.merge|forget dw.merge|replace dw.merge|stopwaiting ",
+    {" dw.link|add dw.link|pause dw.link|resume dw.link|remove dw.merge|forget dw.merge|replace dw.merge|stopwaiting "
+     "dw.merge|confirmstarts ",
      ANY_KEY, PERM_WRITE, false},
     {" dw.force|commit dw.force|abort dw.force|forget ", ANY_KEY, PERM_WRITE, false},
 };

@@ -54,6 +54,12 @@ static int stop_waiting(struct admin_call *call) {
   return dw_merge_stop_waiting(call->e, text(call, 2));
 }
 
+static int confirm_starts(struct admin_call *call) {
+  const bool on = cmd_is(&call->cmd, 2, "ON");
+  if (!on && !cmd_is(&call->cmd, 2, "OFF")) return dw_fail(DW_INVALID, "syntax error: give on or off");
+  return dw_merge_confirm_starts(call->e, on);
+}
+
 static int replace_cluster(struct admin_call *call) {
   const char *digits = text(call, 3);
   if (strlen(digits) != 16 || strspn(digits, "0123456789abcdefABCDEF") != 16)
@@ -100,7 +106,7 @@ static int show_status(struct admin_call *call) {
   if (rc || (rc = merge_list_clusters(call->e, &clusters))) return rc;
   char incarnation[17];
   snprintf(incarnation, sizeof incarnation, "%016" PRIx64, s.incarnation);
-  resp_map(&call->reply, call->proto, 18);
+  resp_map(&call->reply, call->proto, 19);
   map_add_text(&call->reply, "name", s.name);
   map_add_number(&call->reply, "rules", s.rules);
   map_add_number(&call->reply, "linked_prefixes", s.linked_prefixes);
@@ -119,6 +125,7 @@ static int show_status(struct admin_call *call) {
   add_list(&call->reply, "pulling_clusters", &clusters.pulling);
   add_list(&call->reply, "unrelated_clusters", &clusters.unrelated);
   add_list(&call->reply, "awaited", &clusters.awaited);
+  map_add_number(&call->reply, "confirms_starts", s.confirms_starts);
   merge_clusters_free(&clusters);
   return DW_OK;
 }
@@ -128,6 +135,7 @@ ADMIN_COMMAND(set_command) = {.run = set_rule, .audited_args = 4, SETTING};
 ADMIN_COMMAND(remove_command) = {.run = remove_rule, .audited_args = 1, SETTING};
 ADMIN_COMMAND(forget_command) = {.run = forget_cluster, .audited_args = 2, SETTING};
 ADMIN_COMMAND(stop_waiting_command) = {.run = stop_waiting, .audited_args = 1, SETTING};
+ADMIN_COMMAND(confirm_starts_command) = {.run = confirm_starts, .audited_args = 1, SETTING};
 ADMIN_COMMAND(replace_command) = {.run = replace_cluster, .audited_args = 2, SETTING};
 ADMIN_COMMAND(unlink_command) = {.run = unlink_prefix, .audited_args = 2, SETTING};
 ADMIN_COMMAND(relink_command) = {.run = relink_prefix, .audited_args = 2, SETTING};
@@ -177,7 +185,8 @@ static const struct subcommand merge_subs[] = {
     {"set", -4, ADMIN_CHANGE, set_command, "<prefix> <rule> [FORCE] [DRYRUN]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, zset, bounded or script:CLUSTER. Only the current home can move a home, and a home must be a known cluster, unless FORCE is given. DRYRUN only checks the change. Send it to the primary.", 0},
     {"remove", 3, ADMIN_CHANGE, remove_command, "<prefix>", "Removes the rule for exactly this prefix. Send it to the primary.", 0},
     {"forget", -3, ADMIN_CHANGE, forget_command, "<cluster> [FORCE]", "Takes another cluster out for good. This cluster inherits its `bounded` shares, which needs FORCE because it can oversell. Send it to the primary of one cluster.", 0},
-    {"stopwaiting", 3, ADMIN_CHANGE, stop_waiting_command, "<name>", "Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up. The cluster's own name stands for keys that were not linked yet in its backup. Payments and sales that only they know of can then be made again. Send it to the primary.", 0},
+    {"stopwaiting", 3, ADMIN_CHANGE, stop_waiting_command, "<name>", "Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up. Payments and sales that only they know of can then be made again. The cluster's own name declares that no link is missing from restored data, or else confirms its start. Send it to the primary.", 0},
+    {"confirmstarts", 3, ADMIN_CHANGE, confirm_starts_command, "ON|OFF", "With ON, home writes and sales wait after each start or failover until another cluster has accepted this one. Send it to the primary.", 0},
     {"replace", 4, ADMIN_CHANGE, replace_command, "<cluster> <incarnation>", "Declares which incarnation is the cluster with this name. All clusters then refuse the others. Send it to the primary of one other cluster, and to that of an empty replacement, which then waits for its first link.", 0},
     {"unlink", -3, ADMIN_CHANGE, unlink_command, "<prefix> [FORCE]", "Stops sharing the keys with this prefix, which then accept every command. `bounded` stock needs FORCE. Send it to the primary.", 0},
     {"relink", -3, ADMIN_CHANGE, relink_command, "<prefix> [FORCE]", "Allows links for an unlinked prefix again. Rules that add up increments need FORCE. Send it to the primary.", 0},

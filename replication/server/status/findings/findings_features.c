@@ -110,9 +110,8 @@ void findings_of_links(struct findings *all, const cJSON *status, const char *se
                   "The linked clusters have not accepted it in place of the earlier one yet. Stop it if it is a copy "
                   "or was replaced. Otherwise run `dabbawal link replace`");
   else
-    sentences_add(
-        f->advice,
-        "If it waits for its own name, its data is from before the link of some keys; a refused write says what to do");
+    sentences_add(f->advice, "If `merge status` lists this cluster itself as awaited, some keys were not linked yet in "
+                             "its restored data. The error of a refused write says what to do");
   sentences_add(f->advice, "Let it exchange changes with every linked cluster, or forget one that is gone for good");
   sentences_add(f->advice, "If a cluster that only pulls has the lost writes, add a link from it, or give them up with "
                            "`dabbawal merge stop-waiting`");
