@@ -281,6 +281,8 @@ if(TARGET dw_replication AND DW_BENCHES AND BENCH_SUPPORT AND NOT DW_SANITIZE AN
   add_library(bench_slow_disk MODULE bench/preload/slow_disk.c)
   target_link_libraries(bench_slow_disk PRIVATE dw_flags)
   add_dependencies(bench_servers bench_slow_disk)
+  add_library(bench_mutex_time MODULE bench/preload/mutex_time.c)
+  target_link_libraries(bench_mutex_time PRIVATE dw_flags ${CMAKE_DL_LIBS})
 endif()
 
 # What is linked from here on is linked for tests: 150 programs, a third of a cold build. gold takes a quarter of ld's time.

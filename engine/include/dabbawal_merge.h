@@ -45,9 +45,10 @@ DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
  * missing from restored data, or else confirms its start. Errors: DW_NOT_FOUND if the name is of no such kind. */
 DW_API int dw_merge_stop_waiting(dw_engine *, const char *name);
 
-/* If `on` is not 0, each later start or failover of this cluster must be confirmed: its home writes and sales wait
- * until one cluster that shares the key has accepted it, and fail with DW_CONFLICT after 5 seconds. A replaced cluster
- * that starts again then spends nothing, even if it reaches no other. It is off by default. */
+/* If `on` is not 0, home writes and sales wait after each later start or failover, until every cluster that pulls the
+ * key directly from this one has connected. They fail with DW_CONFLICT after 5 seconds. A replaced cluster that starts
+ * again then spends nothing, unless all of those were lost too. dw_merge_stop_waiting ends the wait for one of them, or
+ * for this start. It is off by default. Errors: DW_UNSUPPORTED if a node lacks the feature "extended-merge". */
 DW_API int dw_merge_confirm_starts(dw_engine *, int on);
 
 /* Declares which incarnation (dw_merge_status) is the cluster with this name. Call it in another cluster; the
@@ -98,7 +99,8 @@ typedef struct {
   uint64_t conflicts, conflict_bytes; /* in the conflict log now */
   uint64_t conflicts_total;           /* ever logged */
   /* 1 if the cluster may have lost writes, and has not caught up with all linked clusters, including those that only
-   * pull. Until then, writes to its `home` keys and sales of `bounded` stock can fail with DW_CONFLICT. */
+   * pull, or if its start is not confirmed. Until then, writes to its `home` keys and sales of `bounded` stock can fail
+   * with DW_CONFLICT. */
   uint64_t recovering;
   /* Tells clusters with the same name apart. A restore, a start from a copy and a forced promotion change it. */
   uint64_t incarnation;

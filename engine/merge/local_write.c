@@ -66,13 +66,14 @@ static int check_waiting(struct write_view *v, const void *key, size_t klen) {
   return check_home(&merge_of(write_view_engine(v))->state, (struct slice){key, klen});
 }
 
-/* The commit of a prepared transaction was promised, so it is not refused. */
+/* The commit of a prepared transaction was promised, so it is not refused. It only waits for a confirmed start. */
 static int check_may_write(struct local *l, struct slice key) {
   const struct merge_state *s = &l->m->state;
   int rc = check_home(s, key);
   const bool may_wait = recovery_is_unfinished(s) || s->recovery.lacks_link || s->has_new_home || s->confirms_starts;
   if (rc || !(may_wait || l->m->first_link_due_ns)) return rc;
-  if (merge_rule_of(s, key).kind != MERGE_HOME || write_view_locking(l->view)->releases) return DW_OK;
+  if (merge_rule_of(s, key).kind != MERGE_HOME) return DW_OK;
+  if (write_view_locking(l->view)->releases) return starts_await_confirmation(l->m, l->view, key, "commit as a home");
   rc = recovery_check_spending(l->m, l->view, key, "write as a home");
   return rc ? rc : home_await_others(l->m, l->view, key);
 }

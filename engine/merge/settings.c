@@ -201,7 +201,7 @@ int dw_merge_get_status(dw_engine *e, dw_merge_status *out) {
   if (rc == DW_OK) rc = merge_state_read(e, &k, &s);
   if (rc == DW_OK) rc = merge_conflict_totals(&k, &t);
   *out = (dw_merge_status){.conflicts = t.last - t.dropped, .conflict_bytes = t.bytes, .conflicts_total = t.last};
-  out->recovering = (s.any_linked && recovery_is_unfinished(&s)) || s.recovery.lacks_link;
+  out->recovering = (s.any_linked && recovery_is_unfinished(&s)) || s.recovery.lacks_link || starts_awaits_any(&s);
   out->incarnation = s.recovery.incarnation;
   out->replaced = s.recovery.is_replaced;
   out->restored_rights = merge_has_restored_rights(&s) || lost_links_bring_keys(&s);

@@ -159,6 +159,7 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   s->has_new_home = false;
   EACH_ROW(r, &s->progress, ROW_NEW_HOME) s->has_new_home = true;
   s->confirms_starts = merge_rows_match(&s->settings, ROW_CONFIRMS_STARTS, (struct slice){0});
+  s->start_lsn = s->confirms_starts ? engine_newest_epochs(e, false).restart : 0;
   merge_note_token_time(e, s->token_times.latest_ms);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
@@ -241,7 +242,6 @@ int merge_prepare(struct write_view *v) {
   m->marked_lsn = 0;
   m->trigger->loaded = true;
   m->trigger->in_use = m->state.settings.count != 0;
-  if (m->state.pulls && starts_needs_confirmation(m)) merge_tasks_request_mark(m->engine);
   return DW_OK;
 }
 

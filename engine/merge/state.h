@@ -60,7 +60,10 @@ enum merge_row_kind {
   ROW_REPLACED = 'X',    /* `holder` has accepted a replacement of this cluster, and its progress is still on the way */
   ROW_KNOWS_LINKS = 'K', /* the incarnation `number` has lost no link of `home` or `bounded` keys (recovery/) */
   ROW_LINKED_LATE = 'N', /* a later incarnation has linked `prefix`, and no link for it has caught up */
-  ROW_CONFIRMS_STARTS = 'T', /* a setting: see dw_merge_confirm_starts. The operator has confirmed `origin` */
+  ROW_CONFIRMS_STARTS = 'T', /* a setting: see dw_merge_confirm_starts */
+  /* `holder`, called `name`, pulls `prefix` directly from this cluster. It last connected, and knew no replacement of
+   * this one, in the epoch whose first LSN is `number`. */
+  ROW_CONNECTED = 'D',
   ROW_LEFT = 'g', /* `holder` has unlinked `prefix` if `number` is odd, and allowed links again if it is even */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
@@ -189,6 +192,7 @@ struct merge_state {
   bool pulls;           /* it has a link */
   bool has_new_home;    /* the progress has a ROW_NEW_HOME */
   bool confirms_starts; /* the settings have a ROW_CONFIRMS_STARTS */
+  dw_lsn start_lsn;     /* then the first LSN of the last epoch, and otherwise 0 */
   struct merge_recovery recovery;
 };
 /* Reads the state through the keyspace. */

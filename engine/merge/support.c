@@ -97,7 +97,7 @@ static int list_awaited(dw_engine *e, const struct merge_state *s, struct buf *l
     const bool is_own_puller = r->kind == ROW_PULLED && r->origin.cluster == s->cluster;
     const bool is_awaited =
         is_own_puller ? puller_is_awaited(s, r, row_prefix(r)) || puller_lacks_clearance(s, r, loss, row_prefix(r))
-                      : recovery_waits_for(e, s, r) != 0;
+                      : recovery_waits_for(e, s, r) || starts_awaits(s, r);
     if (!r->holder || !is_awaited) continue;
     rc = merge_rows_raise(&listed, &(struct merge_row){.holder = r->holder}, &is_new);
     if (rc == DW_OK && is_new) rc = add_name(list, r->name[0] ? r->name : merge_cluster_name(s, r->holder).text);
@@ -241,7 +241,12 @@ enum merge_puller_state merge_note_puller(dw_engine *e, const struct merge_filte
   EACH_ROW(r, &hello->rows, ROW_NAME) {
     for (size_t i = 0; rc == DW_OK && r->number && r->name[0] && i < p.count; i++) {
       struct merge_row row = puller_row(r->name, slice_of_bytes(p.at[i]));
-      if ((rc = add_if_new(e, &s, &row, news)) || merge_links_back(&s.progress, row.holder, row_prefix(&row))) continue;
+      struct merge_row connected = row;
+      const size_t count = news->count;
+      if (starts_accept_hello(e, &s, &hello->rows, &connected)) rc = add_if_new(e, &s, &connected, news);
+      if (news->count != count && state == MERGE_PULLER_NOTED) state = MERGE_PULLER_PENDING; /* until it is stored */
+      if (rc || (rc = add_if_new(e, &s, &row, news)) || merge_links_back(&s.progress, row.holder, row_prefix(&row)))
+        continue;
       row.kind = ROW_PULLED;
       const enum merge_puller_state of_prefix = puller_judge(e, &s, &hello->rows, has_lost_writes, &row);
       if (of_prefix > state) state = of_prefix;

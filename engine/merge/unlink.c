@@ -96,9 +96,9 @@ static bool links_any(const struct merge_state *s) {
 }
 
 static int forget_progress(struct merge *m, struct write_view *v, dw_batch *out, struct slice prefix, bool has_left) {
-  static const uint8_t of_prefix[] = {ROW_SEEN,     ROW_SKIPPED,    ROW_HEARD,  ROW_PULLER,   ROW_RESTORED_RIGHTS,
-                                      ROW_NEW_LINK, ROW_RELINKED,   ROW_PULLED, ROW_RECEIVED, ROW_CLEARED,
-                                      ROW_NEW_HOME, ROW_LINKED_LATE};
+  static const uint8_t of_prefix[] = {ROW_SEEN,     ROW_SKIPPED,     ROW_HEARD,    ROW_PULLER,   ROW_RESTORED_RIGHTS,
+                                      ROW_NEW_LINK, ROW_RELINKED,    ROW_PULLED,   ROW_RECEIVED, ROW_CLEARED,
+                                      ROW_NEW_HOME, ROW_LINKED_LATE, ROW_CONNECTED};
   static const uint8_t of_clusters[] = {ROW_NAME,         ROW_DROPPED, ROW_FORGOTTEN, ROW_INCARNATION,
                                         ROW_ERASED_STOCK, ROW_REBUILT, ROW_GIVEN_UP,  ROW_REPLACED};
   struct merge_state *s = &m->state;

@@ -22,7 +22,6 @@
 #define NEEDS_WAIT_NS (500 * NS_PER_MS) /* for a direct link */
 #define NEEDS_POLL_NS (2 * NS_PER_MS)
 #define RELAY_NS (30000 * NS_PER_MS)
-#define CHANGES_BEFORE_MESH 1000u /* a connection that has had fewer is not worth replacing */
 #define YIELD_PERIOD_NS (500 * NS_PER_MS)
 /* The source knows this cluster's clock only from HELLO. These say when that is too imprecise. */
 #define HELLO_CLOCK_ERROR_MS (LINKED_CLOCK_MAX_OFFSET_MS / 2)
@@ -54,7 +53,7 @@ struct link_puller {
 
   struct merge_origin_bytes source_origin;
   struct buf direct; /* as in HELLO */
-  uint64_t changes_at_start, started_ns;
+  uint64_t started_ns;
   struct buf waiting; /* a message whose needs have not arrived, or empty */
   uint64_t waiting_since_ns;
 
@@ -135,7 +134,6 @@ int link_puller_create(const struct link_puller_options *opt, struct link_puller
   struct link_puller *p = calloc(1, sizeof *p);
   if (!p) return dw_fail_nomem(sizeof *p);
   p->opt = *opt;
-  p->changes_at_start = opt->report->changes;
   p->started_ns = env_mono_ns(engine_env(opt->engine));
   const int rc = prepare(p, opt->name);
   if (rc)
@@ -432,10 +430,10 @@ static int check_unchanged(struct link_puller *p) {
   return rc;
 }
 
-/* A busy link connects again when it could leave more to the direct links. */
+/* A link connects again when it could leave more to the direct links. */
 static int check_direct(struct link_puller *p, uint64_t now_ns) {
   struct buf direct = {0}, needs = {0};
-  if (p->stage != STREAMING || p->opt.report->changes < p->changes_at_start + CHANGES_BEFORE_MESH) return DW_OK;
+  if (p->stage != STREAMING) return DW_OK;
   int rc = find_direct(p, now_ns, &direct);
   for (size_t at = 0; rc == DW_OK && at < direct.len; at += sizeof(struct merge_origin_bytes))
     if (!link_mesh_need(link_bytes_of(&p->direct), *(const struct merge_origin_bytes *)(direct.data + at), 0, &needs))

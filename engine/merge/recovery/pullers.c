@@ -150,7 +150,8 @@ int merge_decide_stop_waiting(void *name, struct write_view *v, dw_batch *out) {
     merge_tasks_rescan(m->engine);
     return lost_links_dismiss(m, out);
   }
-  if (holder == s->cluster && starts_needs_confirmation(m)) return starts_confirm(m, v, out);
+  if (holder == s->cluster && starts_awaits_any(s)) return starts_confirm(m, out);
+  const bool was_unconfirmed = starts_give_up(s, holder);
   bool is_one_way = false;
   EACH_ROW(r, &s->progress, ROW_PULLED)
   is_one_way |= r->holder == holder && puller_only_pulls(s, holder, row_prefix(r));
@@ -158,7 +159,7 @@ int merge_decide_stop_waiting(void *name, struct write_view *v, dw_batch *out) {
     is_one_way |= r->holder == holder && holder != s->cluster && !r->number && s->recovery.is_needed &&
                   !merge_has_pulled(s, holder, row_prefix(r));
   }
-  if (!merge_rows_remove(&s->progress, ROW_NEW_LINK, holder, (struct slice){0}) && !is_one_way)
+  if (!merge_rows_remove(&s->progress, ROW_NEW_LINK, holder, (struct slice){0}) && !is_one_way && !was_unconfirmed)
     return dw_fail(DW_NOT_FOUND,
                    "nothing was done: %s is neither linked in only one direction nor a link that has not caught up; "
                    "see `dabbawal merge status`",

@@ -38,10 +38,6 @@ bool recovery_awaits_others(dw_engine *, const struct merge_state *, struct slic
 /* Returns a cluster that pulls keys of the prefix and has confirmed no epoch that ends after the LSN, or 0. */
 uint64_t recovery_find_unconfirmed(dw_engine *, const struct merge_state *, dw_lsn, struct slice prefix);
 
-/* retries.c. The same as a truth value, for an epoch that begins at the LSN. It can count those that only pull. */
-bool recovery_lacks_confirmation(dw_engine *, const struct merge_state *, dw_lsn, struct slice prefix,
-                                 bool counts_pullers);
-
 int token_times_read(const struct keyspace *, struct token_times *);
 /* Returns the latest time that the token of a write can have, if that write was made by `now_ms`. */
 uint64_t token_times_latest_ms(dw_engine *, uint64_t now_ms);
@@ -82,6 +78,12 @@ static inline bool recovery_may_lack_link(const struct merge_state *s, struct sl
 bool lost_links_bring_keys(const struct merge_state *); /* it has linked stock or home keys from before such a link */
 bool lost_links_note_caught_up(struct merge_state *, struct slice prefix); /* if true, the caller saves the progress */
 
+/* starts.c. The first returns true if the row is of a puller that must still confirm this cluster's start. */
+bool starts_awaits(const struct merge_state *, const struct merge_row *);
+bool starts_awaits_any(const struct merge_state *);
+/* Makes a ROW_CONNECTED of a row with a puller and a prefix. Returns false if the puller knows a replacement. */
+bool starts_accept_hello(dw_engine *, const struct merge_state *, const struct merge_rows *hello, struct merge_row *);
+
 /* The rest is for decide functions. */
 
 int lost_links_note_settings(struct merge *, dw_batch *out);                  /* after they have changed */
@@ -89,10 +91,12 @@ int lost_links_note_link(struct merge *, dw_batch *out, struct slice prefix); /*
 int lost_links_dismiss(struct merge *, dw_batch *out);                        /* the operator knows that none is lost */
 int lost_links_note_gap(struct merge *, dw_batch *out); /* before the last gap is recorded as passed */
 
-/* starts.c. The first returns true if another cluster or the operator must confirm this epoch. The second is the
- * operator's confirmation, and requires that. */
-bool starts_needs_confirmation(const struct merge *);
-int starts_confirm(struct merge *, struct write_view *, dw_batch *out);
+/* starts.c. The first is the part of recovery_check_spending for dw_merge_confirm_starts. The commit of a prepared
+ * transaction gets DW_TIMEOUT, because it must be tried again. */
+int starts_await_confirmation(struct merge *, struct write_view *, struct slice key, const char *action);
+int starts_confirm(struct merge *, dw_batch *out); /* in place of all pullers, for this epoch */
+/* Stops waiting for the puller until it has connected again. If it returns true, the caller saves the progress. */
+bool starts_give_up(struct merge_state *, uint64_t puller);
 
 /* Returns true if this cluster must catch up before it uses its rights to the key. */
 bool recovery_waits(const struct merge *, struct slice key);

@@ -57,8 +57,8 @@ dw_lsn recovery_last_possible_loss(dw_engine *e) {
   return last_possible_loss(e, &(struct block_need){.mode = DW_SYNC, .durability = DW_DURABILITY_DISK}, false);
 }
 
-bool recovery_lacks_confirmation(dw_engine *e, const struct merge_state *s, dw_lsn loss, struct slice prefix,
-                                 bool counts_pullers) {
+static bool lacks_confirmation(dw_engine *e, dw_lsn loss, struct slice prefix, bool counts_pullers) {
+  const struct merge_state *s = &merge_of(e)->state;
   EACH_ROW(r, &s->progress, ROW_PULLED) {
     if (counts_pullers && puller_lacks_clearance(s, r, loss, prefix)) return true;
   }
@@ -68,8 +68,7 @@ bool recovery_lacks_confirmation(dw_engine *e, const struct merge_state *s, dw_l
 /* A cluster that joins confirms nothing until it has its snapshot. New tokens need not wait for that. */
 int recovery_note_join(struct merge *m) {
   const struct merge_row row = {.kind = ROW_SETTLED, .number = recovery_last_possible_loss(m->engine)};
-  if (!row.number || recovery_lacks_confirmation(m->engine, &m->state, row.number, (struct slice){0}, true))
-    return DW_OK;
+  if (!row.number || lacks_confirmation(m->engine, row.number, (struct slice){0}, true)) return DW_OK;
   return merge_rows_raise(&m->state.progress, &row, &(bool){false});
 }
 
@@ -144,7 +143,7 @@ int recovery_check_token(struct write_view *v, const dw_token *t, const struct b
   if (!counts_pullers && !s->pulls) return DW_OK; /* without links, it gets neither lost writes nor a confirmation */
   const dw_lsn loss = last_possible_loss(e, need, !is_old && m->epoch_start == START_IN_SUCCESSION);
   if (!is_old && loss <= merge_rows_number(&s->progress, ROW_SETTLED)) return DW_OK;
-  return recovery_lacks_confirmation(e, s, loss, all_keys, counts_pullers) ? await_others(e) : DW_OK;
+  return lacks_confirmation(e, loss, all_keys, counts_pullers) ? await_others(e) : DW_OK;
 }
 
 /* Stock must be exact, so no failover may lose the end of its reservation. For other counters,
@@ -159,5 +158,5 @@ int recovery_check_reservation(struct write_view *v, const void *key, size_t kle
   if (rc || rule.kind == MERGE_BOUNDED) return rc ? rc : write_view_require_failover_safety(v);
   if (!refunds || recovery_waits(m, name)) return DW_OK; /* the refund itself reports a recovery */
   const dw_lsn loss = recovery_last_possible_loss(e);
-  return loss > reserved && recovery_lacks_confirmation(e, &m->state, loss, name, true) ? await_others(e) : DW_OK;
+  return loss > reserved && lacks_confirmation(e, loss, name, true) ? await_others(e) : DW_OK;
 }

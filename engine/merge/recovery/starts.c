@@ -1,9 +1,11 @@
 /* Keeps a cluster from spending after a start if it was replaced while it was down (recovery.h).
  * Only another cluster can tell it that.
  *
- * By default it waits briefly for a link, and then assumes a partition. With a ROW_CONFIRMS_STARTS, it waits until one
- * cluster that shares the key has accepted it in this epoch. One is enough, because a replacement does not spend before
- * all of them have accepted it. */
+ * By default it waits briefly for a link, and then assumes a partition. With a ROW_CONFIRMS_STARTS, it waits until each
+ * cluster that pulls the key directly has connected in this epoch, and knows no replacement. One of them would not be
+ * enough, because that one may have been lost and replaced too. */
+#include "engine/conditional/key_locks.h"
+#include "engine/format/features.h"
 #include "engine/merge/recovery/recovery.h"
 #include "engine/merge/tasks.h"
 
@@ -40,59 +42,86 @@ static int await_first_link(struct merge *m, struct write_view *v, struct slice 
 
 /* ---- confirmed starts ------------------------------------------------------------------------------ */
 
-static struct merge_row *setting_of(const struct merge_state *s) {
-  return merge_rows_match(&s->settings, ROW_CONFIRMS_STARTS, (struct slice){0});
+static bool is_unconfirmed(const struct merge_state *s, const struct merge_row *connected, struct slice key) {
+  if (connected->number >= s->start_lsn || merge_is_forgotten(s, connected->holder) ||
+      merge_has_left(&s->progress, connected->holder, key))
+    return false;
+  EACH_ROW(r, &s->progress, ROW_CONNECTED) {
+    if (r->holder == connected->holder && r->number >= s->start_lsn && slice_begins(key, row_prefix(r))) return false;
+  }
+  return true;
 }
 
-bool starts_needs_confirmation(const struct merge *m) {
-  return m->state.confirms_starts && merge_origin_compare(setting_of(&m->state)->origin, m->origin);
+bool starts_awaits(const struct merge_state *s, const struct merge_row *r) {
+  return r->kind == ROW_CONNECTED && is_unconfirmed(s, r, row_prefix(r)) && merge_has_rights(s, s->cluster);
 }
 
-/* No cluster merges a write of a replaced incarnation, and no puller that knows of the replacement clears it. */
-static bool is_confirmed(const struct merge *m, struct slice key) {
+bool starts_awaits_any(const struct merge_state *s) {
+  EACH_ROW(r, &s->progress, ROW_CONNECTED) {
+    if (starts_awaits(s, r)) return true;
+  }
+  return false;
+}
+
+/* A new incarnation need not be known yet, because its recovery waits for that. */
+bool starts_accept_hello(dw_engine *e, const struct merge_state *s, const struct merge_rows *hello,
+                         struct merge_row *row) {
+  const uint64_t known = merge_known_incarnation(hello, row->holder, s->cluster, row_prefix(row));
+  row->kind = ROW_CONNECTED;
+  row->number = engine_newest_epochs(e, false).restart;
+  return !known || known == s->recovery.incarnation ||
+         (s->recovery.is_needed &&
+          !merge_was_replaced(hello, row->holder, (struct merge_origin){s->cluster, s->recovery.incarnation},
+                              row_prefix(row)));
+}
+
+int starts_await_confirmation(struct merge *m, struct write_view *v, struct slice key, const char *action) {
   const struct merge_state *s = &m->state;
-  EACH_ROW(r, &s->progress, ROW_SEEN) {
-    if (merge_is_of_other_cluster(s, r) && r->number && !merge_origin_compare(r->origin, m->origin) &&
-        slice_begins(key, row_prefix(r)))
-      return true;
+  if (!s->confirms_starts) return DW_OK;
+  EACH_ROW(r, &s->progress, ROW_CONNECTED) {
+    if (!slice_begins(key, row_prefix(r)) || !is_unconfirmed(s, r, key)) continue;
+    if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
+    return dw_fail(write_view_locking(v)->releases ? DW_TIMEOUT : DW_CONFLICT,
+                   "nothing was done: this cluster cannot %s until the cluster %s confirms its start. If this one "
+                   "was not replaced, run `dabbawal merge stop-waiting NODE %s`",
+                   action, r->name, s->name);
   }
-  const dw_lsn start = engine_newest_epochs(m->engine, false).restart;
-  EACH_ROW(r, &s->progress, ROW_CLEARED) {
-    if (r->number >= start && slice_begins(key, row_prefix(r))) return true;
-  }
-  return !recovery_lacks_confirmation(m->engine, s, start, key, true); /* no cluster pulls the key */
-}
-
-static int await_confirmation(struct merge *m, struct write_view *v, struct slice key, const char *action) {
-  if (!starts_needs_confirmation(m) || is_confirmed(m, key)) return DW_OK;
-  if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
-  return dw_fail(DW_CONFLICT,
-                 "nothing was done: this cluster cannot %s until a linked cluster confirms its start. If you know that "
-                 "it was not replaced, run `dabbawal merge stop-waiting NODE %s`",
-                 action, m->state.name);
+  return DW_OK;
 }
 
 int recovery_check_spending(struct merge *m, struct write_view *v, struct slice key, const char *action) {
   int rc = recovery_check(m, key, action);
   if (rc == DW_OK) rc = await_first_link(m, v, key);
-  return rc ? rc : await_confirmation(m, v, key, action);
+  return rc ? rc : starts_await_confirmation(m, v, key, action);
 }
 
-int starts_confirm(struct merge *m, struct write_view *v, dw_batch *out) {
-  setting_of(&m->state)->origin = m->origin;
-  return merge_save_settings(m, v, out);
+/* ---- the operator ---------------------------------------------------------------------------------- */
+
+int starts_confirm(struct merge *m, dw_batch *out) {
+  const dw_lsn start_lsn = engine_newest_epochs(m->engine, false).restart;
+  EACH_ROW(r, &m->state.progress, ROW_CONNECTED) r->number = start_lsn;
+  return merge_save_progress(m, out);
 }
 
-/* The operator who turns it on vouches for the present epoch. */
+bool starts_give_up(struct merge_state *s, uint64_t puller) {
+  const size_t count = s->progress.count;
+  for (size_t i = count; i-- > 0;) {
+    struct merge_row *r = &s->progress.at[i];
+    if (r->holder == puller && starts_awaits(s, r)) merge_rows_remove_one(&s->progress, r);
+  }
+  return s->progress.count != count;
+}
+
+/* The operator who turns it on vouches for the present epoch. A follower with an older release would ignore it. */
 int merge_decide_confirm_starts(void *is_on, struct write_view *v, dw_batch *out) {
   struct merge *m;
   int rc = merge_begin(v, &m);
-  struct merge_row *old = setting_of(&m->state);
-  if (rc || *(const bool *)is_on == (old != NULL)) return rc;
+  if (rc || *(const bool *)is_on == m->state.confirms_starts) return rc;
   m->trigger->loaded = false;
-  if (old)
-    merge_rows_remove_one(&m->state.settings, old);
-  else
-    rc = merge_rows_add(&m->state.settings, &(struct merge_row){.kind = ROW_CONFIRMS_STARTS, .origin = m->origin});
+  if (!merge_rows_remove(&m->state.settings, ROW_CONFIRMS_STARTS, 0, (struct slice){0})) {
+    rc = features_check(m->engine, BLOCK_FEATURE_EXTENDED_MERGE);
+    if (rc == DW_OK) rc = merge_rows_add(&m->state.settings, &(struct merge_row){.kind = ROW_CONFIRMS_STARTS});
+    if (rc == DW_OK) rc = starts_confirm(m, out);
+  }
   return rc ? rc : merge_save_settings(m, v, out);
 }

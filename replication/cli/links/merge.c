@@ -90,7 +90,8 @@ static void print_rule(const struct record *r) {
 static void print_status(const struct record *r) {
   record_print_text(r, "cluster: ", "name");
   if (record_bytes(r, "incarnation").size) record_print_text(r, "\nincarnation: ", "incarnation");
-  if (record_number(r, "replaced")) fputs(" (the other clusters are not known to have accepted it)", stdout);
+  if (record_number(r, "replaced"))
+    fputs(" (the other clusters have not accepted it yet, or have replaced it)", stdout);
   printf("\nother clusters: %llu\nrules: %llu\nlinked prefixes: %llu", (ull)record_number(r, "clusters"),
          (ull)record_number(r, "rules"), (ull)record_number(r, "linked_prefixes"));
   if (record_number(r, "pending_prefixes"))
@@ -99,6 +100,7 @@ static void print_status(const struct record *r) {
     printf("\nunlinked prefixes: %llu", (ull)record_number(r, "unlinked_prefixes"));
   if (record_bytes(r, "sharing_clusters").size) record_print_text(r, "\nshares keys with: ", "sharing_clusters");
   if (record_bytes(r, "pulling_clusters").size) record_print_text(r, "\nis only pulled by: ", "pulling_clusters");
+  if (record_number(r, "confirms_starts")) fputs("\nconfirm-starts: on", stdout);
   if (record_bytes(r, "awaited").size) record_print_text(r, "\nwaits for: ", "awaited");
   if (record_number(r, "older_clusters"))
     printf("\nclusters without the feature extended-merge: %llu", (ull)record_number(r, "older_clusters"));
@@ -165,8 +167,8 @@ cli_table cli_merge = {
    .data = WORDS("DW.MERGE", "STOPWAITING")},
   {"merge", "confirm-starts", "NODE on|off", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
    "keep a replaced cluster from spending again",
-   "With on, home writes and sales wait after each start or failover of NODE's cluster, until one cluster that shares the key has "
-   "accepted it. If none is reachable, merge stop-waiting ends the wait. Set it in every cluster." TO_PRIMARY, NO_FLAGS,
+   "With on, home writes and sales wait after each start or failover of NODE's cluster, until the clusters that pull from it have "
+   "connected. merge stop-waiting ends the wait for one of them, or with the cluster's own name for this start. Upgrade all nodes first." TO_PRIMARY, NO_FLAGS,
    .data = WORDS("DW.MERGE", "CONFIRMSTARTS")},
   {"merge", "replace", "NODE CLUSTER INCARNATION", 3, 3, cli_forward, CLI_ACTS | CLI_DIALS,
    "declare which cluster has a name",

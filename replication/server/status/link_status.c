@@ -18,7 +18,8 @@ const struct field_spec merge_fields[] = {
     {FIELD(dw_merge_status, conflicts_total), METRIC_COUNTER, "conflicts_total",
      "Losing values that this cluster has ever logged."},
     {FIELD(dw_merge_status, recovering), METRIC_GAUGE, "link_recovering",
-     "1 if the cluster may have lost writes, and has not caught up with all linked clusters."},
+     "1 if the cluster may have lost writes, and has not caught up with all linked clusters, or if its start is not "
+     "confirmed."},
     {FIELD(dw_merge_status, replaced), METRIC_GAUGE, "link_replaced",
      "1 if the linked clusters know another cluster by this one's name."},
     {FIELD(dw_merge_status, older_clusters), METRIC_GAUGE, "link_older_clusters",
@@ -26,7 +27,7 @@ const struct field_spec merge_fields[] = {
     {FIELD(dw_merge_status, puller_clock_offset_ms), METRIC_SECONDS, "link_puller_clock_offset_seconds",
      "The largest distance between this node's clock and that of a cluster that has pulled from it in the last hour."},
     {FIELD(dw_merge_status, confirms_starts), METRIC_GAUGE, "link_confirms_starts",
-     "1 if another cluster must confirm each start of this one."},
+     "1 if the clusters that pull from this one must confirm each of its starts."},
     {0}};
 
 /* @rows multi_primary.links[] */

@@ -20,6 +20,7 @@ REFUSED = [
     "dw.resolver set {} return", "dw.resolver remove {}", "dw.merge forget other", "dw.link add in :", "dw.link pause in",
     "dw.link resume in", "dw.link remove in", "dw.link pull x", "dw.backup begin", "dw.force commit 1", "dw.force abort 1",
     "dw.force forget 1", "dw.merge stopwaiting other", "dw.merge unlink {}", "dw.merge relink {}", "dw.merge replace other 0000000000000001",
+    "dw.merge confirmstarts off",
     "flushall", "flushdb", "dbsize", "dw.checksum",
 ]
 

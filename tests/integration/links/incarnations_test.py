@@ -236,6 +236,7 @@ def a_replaced_cluster_that_confirms_starts_pays_nothing_alone(a, b, new):
     open_shop(a, b)
     reservation = a.call("DW.TOKEN")
     a.call("DW.RESERVE", reservation, "stock", 1, 3600000)
+    a.pipeline("MULTI", "SET own:order 1", ("DW.PREPARE", transaction := a.call("DW.TOKEN"), "ACCEPTRISK"))
     a.stop()
     await_disconnected(a, b)
     dabbawal("link", "replace", new.start().resp, "n1", b.resp)
@@ -243,6 +244,7 @@ def a_replaced_cluster_that_confirms_starts_pays_nothing_alone(a, b, new):
     b.stop()
     assert_refused(a.start(), UNCONFIRMED, (*SPENDING, f"DW.CONFIRM {reservation}"))
     says(a.ask("MSET", *(word for number in range(5000) for word in (f"other:{number}", 1)), "own", 0), UNCONFIRMED)
+    says(a.ask("DW.COMMIT", transaction, "ACCEPTRISK"), "TIMEOUT", UNCONFIRMED)
     assert a.call("INCR", "count") == 1
     b.start()
     await_("the notice", lambda: merge_status(a)["replaced"])
@@ -260,17 +262,41 @@ def a_replaced_source_that_confirms_starts_pays_nothing(a, b, new):
     assert_refused(a.start(), UNCONFIRMED, SPENDING[:1])
 
 
-def one_cluster_or_the_operator_confirms_a_start(a, b, c):
+def two_replaced_clusters_do_not_confirm_each_other(a, b, c, new):
+    set_up(a, b, c)
+    for pair in ((a, b), (a, c), (b, c)):
+        link_both_ways(*pair)
+    confirm_starts(a)
+    a.set("own", 500)
+    exchange(a, c)
+    b.stop()
+    await_disconnected(a.stop(), c)
+    dabbawal("merge", "forget", c.resp, "n2", "--force")
+    dabbawal("link", "remove", c.resp, "n2")
+    dabbawal("link", "replace", new.start().resp, "n1", c.resp)
+    assert await_payment(new) == 100
+    c.stop(), new.stop()
+    deliver(a.start(), b.start())
+    assert_refused(a, f"n3 {UNCONFIRMED}", SPENDING[:1])
+
+
+def the_pullers_or_the_operator_confirm_a_start(a, b, c):
     link(a, b, c)
     confirm_starts(a)
-    c.stop()
+    dabbawal("link", "remove", a.resp, "n2")
+    a.pipeline("MULTI", "SET own:order 1", ("DW.PREPARE", transaction := a.call("DW.TOKEN"), "ACCEPTRISK"))
     assert a.restart().call("INCR", "own") == 1
-    b.stop()
-    assert a.call("INCR", "own") == 2
-    assert_refused(a.kill().start(), UNCONFIRMED, SPENDING[:1])
+    b.stop(), c.stop()
+    assert a.call("INCR", "own") == 2 and not merge_status(a)["recovering"]
+    says(a.kill().start().ask("DW.COMMIT", transaction, "ACCEPTRISK"), UNCONFIRMED)
+    assert sorted(merge_status(a)["awaited"].split(",")) == ["n2", "n3"]
+    says(findings(a), "link-recovery", "confirm its start")
+    dabbawal("merge", "stop-waiting", a.resp, "n3")
+    assert_refused(a, f"n2 {UNCONFIRMED}", SPENDING[:1])
     dabbawal("merge", "stop-waiting", a.resp, "n1")
-    assert a.call("INCR", "own") == 3
-    assert_refused(a.restart(), UNCONFIRMED, SPENDING[:1])
+    a.call("DW.COMMIT", transaction, "ACCEPTRISK")
+    assert a.pipeline("INCR own", "GET own:order") == [3, "1"]
+    assert merge_status(a.restart())["awaited"] == "n2"
     says(dabbawal("merge", "confirm-starts", a.resp, "no", code=None), "on or off")
     dabbawal("merge", "confirm-starts", a.resp, "off")
     assert a.call("INCR", "own") == 4
@@ -441,7 +467,7 @@ play(a_restored_test_copy_does_not_take_the_place_of_its_original, a_copied_dire
      a_replaced_cluster_that_returns_pays_nothing_while_a_rule_differs, a_write_that_cannot_wait_for_the_first_link_is_refused,
      a_replaced_cluster_that_returns_confirms_no_reservation, a_backup_from_before_the_link_pays_nothing,
      a_replaced_cluster_that_confirms_starts_pays_nothing_alone, a_replaced_source_that_confirms_starts_pays_nothing,
-     one_cluster_or_the_operator_confirms_a_start, a_start_is_confirmed_only_for_the_keys_that_a_cluster_shares,
+     two_replaced_clusters_do_not_confirm_each_other, the_pullers_or_the_operator_confirm_a_start, a_start_is_confirmed_only_for_the_keys_that_a_cluster_shares,
      only_force_accepts_a_backup_from_before_the_link, a_backup_from_before_the_link_of_some_keys_protects_only_those,
      a_cluster_whose_stock_would_count_twice_spends_no_other_key, a_backup_from_before_a_second_link_of_the_keys_pays_nothing,
      a_reservation_is_not_confirmed_before_the_recovery, a_cluster_that_was_never_linked_goes_on_when_the_operator_says_so,

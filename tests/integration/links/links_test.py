@@ -103,6 +103,26 @@ def a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin(a, b, c):
         node.stop()
 
 
+def a_change_crosses_each_pair_of_a_mesh_once(a, b, c):
+    nodes = [node.start(*FAST) for node in (a, b, c)]
+    pairs = [(node, remote) for node in nodes for remote in nodes if node is not remote]
+
+    def copies_sent(writer):
+        before = sum(state(node, remote.name)["received_bytes"] for node, remote in pairs)
+        writer.redis.set("large", value := os.urandom(50_000))
+        await_("the value", lambda: all(node.redis.get("large") == value for node in nodes))
+        await_quiet(*nodes)
+        return (sum(state(node, remote.name)["received_bytes"] for node, remote in pairs) - before) // 50_000
+
+    for node, remote in pairs:
+        link(node, remote.name, [remote])
+        await_state(node, remote.name, "streaming")
+    for restarted in (None, c):
+        if restarted:
+            restarted.restart()
+        eventually("two copies of each write", lambda: [copies_sent(node) for node in nodes], lambda copies: copies == [2, 2, 2])
+
+
 def a_hub_forwards_within_prefixes_and_commits_stay_atomic(hub, one, two):
     for node in (hub, one, two):
         node.start(*FAST)
@@ -496,7 +516,7 @@ def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
 
 
 play(a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forwards_within_prefixes_and_commits_stay_atomic,
-     links_survive_kills_and_failovers_and_lost_commits_come_back, a_link_whose_log_is_gone_reads_the_archive,
+     a_change_crosses_each_pair_of_a_mesh_once, links_survive_kills_and_failovers_and_lost_commits_come_back, a_link_whose_log_is_gone_reads_the_archive,
      a_link_without_log_or_archive_copies_only_what_differs,
      a_link_stops_and_says_why, a_link_logs_in_with_a_password_or_a_certificate,
      orders_pass_a_catalogue_that_has_a_bandwidth_limit, every_way_to_increment_adds_up_between_encrypted_clusters,

@@ -153,12 +153,25 @@ def a_backup_of_the_older_release_from_before_the_link_pays_nothing(a):
     assert a.restart().call("DECRBY", "own", 400) == 100
 
 
+def starts_are_confirmed_only_once_all_nodes_are_upgraded(a, follower):
+    a.programs = follower.programs = older_programs
+    follower.follows = a
+    set_up(a, rules=RULES)
+    follower.start().await_lsn("applied_lsn", a.set("own", 500))
+    upgrade(a)
+    a.await_followers(1)
+    says(a.ask("DW.MERGE", "CONFIRMSTARTS", "ON"), "extended-merge")
+    upgrade(follower)
+    await_("the upgrade", lambda: a.ask("DW.MERGE", "CONFIRMSTARTS", "ON") == "OK")
+
+
 with Processes("older-release") as building:
     older_programs = build_release(SOURCE, "9fddb84", building.dir)
     if older_programs:
         play(the_new_behaviour_waits_for_a_cluster_behind_a_hub, the_new_behaviour_waits_for_the_end_of_one_way_links,
              a_later_puller_with_an_older_release_stops_only_its_own_link, a_region_is_replaced_beside_one_with_an_older_release,
              a_restored_source_waits_only_until_an_older_puller_connects, an_upgrade_does_not_stop_a_source_that_went_on_without_lost_writes,
-             a_backup_of_the_older_release_knows_its_pullers, a_backup_of_the_older_release_from_before_the_link_pays_nothing)
+             a_backup_of_the_older_release_knows_its_pullers, a_backup_of_the_older_release_from_before_the_link_pays_nothing,
+             starts_are_confirmed_only_once_all_nodes_are_upgraded)
     else:
         skip("this copy of the source does not have the commit 9fddb84")

@@ -112,6 +112,10 @@ void findings_of_links(struct findings *all, const cJSON *status, const char *se
   else
     sentences_add(f->advice, "If `merge status` lists this cluster itself as awaited, some keys were not linked yet in "
                              "its restored data. The error of a refused write says what to do");
+  if (field_number(field_object(status, "multi_primary"), "confirms_starts") > 0)
+    sentences_add(f->advice,
+                  "It also waits for the clusters that pull from it to confirm its start. If one is down and "
+                  "this cluster was not replaced, run `dabbawal merge stop-waiting` with this one's name");
   sentences_add(f->advice, "Let it exchange changes with every linked cluster, or forget one that is gone for good");
   sentences_add(f->advice, "If a cluster that only pulls has the lost writes, add a link from it, or give them up with "
                            "`dabbawal merge stop-waiting`");
