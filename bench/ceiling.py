@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Measures the CPU time of a write in the stages that only one thread can run, and calculates the ceiling of one primary.
 
-50 clients send synced commands for 200,000 keys, with 16 in flight each. It needs perf and redis-benchmark.
+50 clients send synced commands for 200,000 keys, with 64 in flight each. It needs perf and redis-benchmark.
 """
 
 import argparse
@@ -26,7 +26,7 @@ MUTEX_SLOTS = 4096  # as in preload/mutex_time.c
 
 
 def load(node: Node, command: str, requests: int) -> list[str]:
-    return ["redis-benchmark", "-h", HOST, "-p", str(node.resp), "-c", "50", "-P", "16", "-r", str(KEYS), "-n", str(requests), "-q",
+    return ["redis-benchmark", "-h", HOST, "-p", str(node.resp), "-c", "50", "-P", "64", "-r", str(KEYS), "-n", str(requests), "-q",
             *COMMANDS[command]]
 
 

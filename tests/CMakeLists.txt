@@ -350,7 +350,9 @@ if(TARGET bench_commit AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME bench.against WORKING_DIRECTORY ${PROJECT_BINARY_DIR} COMMAND bash -o pipefail -c
     "\"$0\" --bin . . 2 bench_commit --case 'OS, 1 thread' --seconds 0.05 | grep -E '^OS, 1 thread: [0-9.]+x .* commits/s, 2 pairs'"
     ${PROJECT_SOURCE_DIR}/bench/against.py)
-  set_tests_properties(bench.report bench.against PROPERTIES TIMEOUT 300 LABELS script)
+  add_test(NAME bench.large_data WORKING_DIRECTORY ${PROJECT_BINARY_DIR} COMMAND bash -o pipefail -c
+    "\"$0\" --bin . 0.01 | grep -E '^[|] Promotion [|] [0-9.]+ s, [0-9]+ MiB'" ${PROJECT_SOURCE_DIR}/bench/large_data.py)
+  set_tests_properties(bench.report bench.against bench.large_data PROPERTIES TIMEOUT 300 LABELS script)
 endif()
 
 # The longest first: else one of them is alone at the end. Seconds where it takes most, about; what is shorter than 40 is not named.

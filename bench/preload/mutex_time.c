@@ -1,6 +1,6 @@
-/* A library for LD_PRELOAD that estimates the CPU time for which each mutex is held. It times one in 64 acquisitions with
- * the thread's CPU clock, so a holder that is preempted does not count. The results are in the file $MUTEX_TIME_FILE,
- * which must have room for the table. */
+/* A library for LD_PRELOAD that estimates the CPU time for which each mutex is held. It times one in 64 acquisitions
+ * with the thread's CPU clock, so a holder that is preempted does not count. The results are in the file
+ * $MUTEX_TIME_FILE, which must have room for the table. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <pthread.h>
