@@ -47,8 +47,9 @@ DW_API int dw_merge_stop_waiting(dw_engine *, const char *name);
 
 /* If `on` is not 0, home writes and sales wait after each later start or failover, until every cluster that pulls the
  * key directly from this one has connected. They fail with DW_CONFLICT after 5 seconds. A replaced cluster that starts
- * again then spends nothing, unless all of those were lost too. dw_merge_stop_waiting ends the wait for one of them, or
- * for this start. It is off by default. Errors: DW_UNSUPPORTED if a node lacks the feature "extended-merge". */
+ * again then spends nothing, unless all of those were lost too. dw_merge_stop_waiting ends the wait for one or
+ * all of them, until the next start. It is off by default. Errors: DW_UNSUPPORTED if a node lacks the feature
+ * "extended-merge". */
 DW_API int dw_merge_confirm_starts(dw_engine *, int on);
 
 /* Declares which incarnation (dw_merge_status) is the cluster with this name. Call it in another cluster; the

@@ -220,7 +220,12 @@ struct merge_replacement {
 };
 int merge_decide_replace(void *merge_replacement, struct write_view *, dw_batch *out);
 int merge_decide_stop_waiting(void *name, struct write_view *, dw_batch *out);
-int merge_decide_confirm_starts(void *is_on, struct write_view *, dw_batch *out); /* takes a bool */
+struct merge_rows;
+struct merge_start_setting {
+  bool is_on;
+  const struct merge_rows *pullers; /* from merge_list_direct_pullers; may be NULL */
+};
+int merge_decide_confirm_starts(void *merge_start_setting, struct write_view *, dw_batch *out);
 struct merge_unlinking {
   dw_bytes prefix;
   unsigned flags;

@@ -69,7 +69,12 @@ int dw_merge_stop_waiting(dw_engine *e, const char *name) {
 int dw_merge_confirm_starts(dw_engine *e, int on) {
   CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_merge_confirm_starts", "the engine");
-  return write_settings(e, merge_decide_confirm_starts, &(bool){on != 0});
+  struct merge_rows pullers = {0};
+  int rc = on ? merge_list_direct_pullers(e, &pullers) : DW_OK;
+  if (rc == DW_OK)
+    rc = write_settings(e, merge_decide_confirm_starts, &(struct merge_start_setting){on != 0, &pullers});
+  merge_rows_free(&pullers);
+  return rc;
 }
 
 int dw_merge_replace(dw_engine *e, const char *name, uint64_t incarnation) {

@@ -160,6 +160,7 @@ static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
   EACH_ROW(r, &s->progress, ROW_NEW_HOME) s->has_new_home = true;
   s->confirms_starts = merge_rows_match(&s->settings, ROW_CONFIRMS_STARTS, (struct slice){0});
   s->start_lsn = s->confirms_starts ? engine_newest_epochs(e, false).restart : 0;
+  if (s->confirms_starts) s->start_origin = merge_origin_of(e, s->cluster, 0);
   merge_note_token_time(e, s->token_times.latest_ms);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
@@ -242,6 +243,7 @@ int merge_prepare(struct write_view *v) {
   m->marked_lsn = 0;
   m->trigger->loaded = true;
   m->trigger->in_use = m->state.settings.count != 0;
+  if (m->state.confirms_starts && m->state.pulls && starts_awaits_any(&m->state)) merge_tasks_request_mark(m->engine);
   return DW_OK;
 }
 

@@ -189,10 +189,11 @@ struct merge_state {
   struct token_times token_times;
   bool first_bytes[256]; /* those with which a key can begin that is linked, or may have been */
   bool any_linked;
-  bool pulls;           /* it has a link */
-  bool has_new_home;    /* the progress has a ROW_NEW_HOME */
-  bool confirms_starts; /* the settings have a ROW_CONFIRMS_STARTS */
-  dw_lsn start_lsn;     /* then the first LSN of the last epoch, and otherwise 0 */
+  bool pulls;                       /* it has a link */
+  bool has_new_home;                /* the progress has a ROW_NEW_HOME */
+  bool confirms_starts;             /* the settings have a ROW_CONFIRMS_STARTS */
+  dw_lsn start_lsn;                 /* then the first LSN of the last epoch, and otherwise 0 */
+  struct merge_origin start_origin; /* then the origin of that epoch */
   struct merge_recovery recovery;
 };
 /* Reads the state through the keyspace. */
@@ -433,6 +434,8 @@ bool merge_may_extend(const struct merge *, struct slice key);
 /* Returns DW_UNSUPPORTED if a cluster that shares keys of the prefix has an older release. `what` is the subject of the
  * message. With `is_key`, longer prefixes do not count. */
 int merge_check_support(const struct merge_state *, struct slice prefix, bool is_key, const char *what);
+/* Adds a ROW_PULLER for each prefix that a cluster has ever pulled from this one. It reads the store. */
+int merge_list_direct_pullers(dw_engine *, struct merge_rows *out);
 /* The first runs in the background. It returns true if this cluster should announce its support, and lists the pullers
  * that an earlier release has seen. The second announces it, and the caller saves the progress. */
 bool merge_find_support(dw_engine *, const struct merge_state *, struct merge_rows *pullers);

@@ -147,10 +147,14 @@ static int add_copy(void *pullers, dw_copy *copy) {
   return merge_name_valid(row.name) ? merge_rows_add(pullers, &row) : DW_OK;
 }
 
+int merge_list_direct_pullers(dw_engine *e, struct merge_rows *out) {
+  return linked_copies_visit(e, add_copy, out);
+}
+
 bool merge_find_support(dw_engine *e, const struct merge_state *s, struct merge_rows *pullers) {
   pullers->count = 0;
   return s->any_linked && !merge_is_upgraded(s, s->cluster) &&
-         features_check(e, BLOCK_FEATURE_EXTENDED_MERGE) == DW_OK && linked_copies_visit(e, add_copy, pullers) == DW_OK;
+         features_check(e, BLOCK_FEATURE_EXTENDED_MERGE) == DW_OK && merge_list_direct_pullers(e, pullers) == DW_OK;
 }
 
 int merge_announce_support(struct merge *m, const struct merge_rows *pullers) {
@@ -198,7 +202,7 @@ void merge_note_earlier_pullers(dw_engine *e, const struct merge_state *s) {
   atomic_uint_fast64_t *known = &merge_of(e)->knows_pullers;
   struct merge_rows *news = atomic_load(known) == s->recovery.incarnation ? NULL : calloc(1, sizeof *news);
   if (!news) return;
-  const int rc = s->any_linked ? linked_copies_visit(e, add_copy, news) : DW_OK;
+  const int rc = s->any_linked ? merge_list_direct_pullers(e, news) : DW_OK;
   for (size_t i = news->count; i-- > 0;) {
     news->at[i].kind = ROW_PULLED;
     if (!puller_needs_first_row(s, &news->at[i])) merge_rows_remove_one(news, &news->at[i]);

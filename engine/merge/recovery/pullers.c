@@ -150,8 +150,7 @@ int merge_decide_stop_waiting(void *name, struct write_view *v, dw_batch *out) {
     merge_tasks_rescan(m->engine);
     return lost_links_dismiss(m, out);
   }
-  if (holder == s->cluster && starts_awaits_any(s)) return starts_confirm(m, out);
-  const bool was_unconfirmed = starts_give_up(s, holder);
+  const bool was_unconfirmed = starts_confirm(s, holder);
   bool is_one_way = false;
   EACH_ROW(r, &s->progress, ROW_PULLED)
   is_one_way |= r->holder == holder && puller_only_pulls(s, holder, row_prefix(r));

@@ -94,9 +94,9 @@ int lost_links_note_gap(struct merge *, dw_batch *out); /* before the last gap i
 /* starts.c. The first is the part of recovery_check_spending for dw_merge_confirm_starts. The commit of a prepared
  * transaction gets DW_TIMEOUT, because it must be tried again. */
 int starts_await_confirmation(struct merge *, struct write_view *, struct slice key, const char *action);
-int starts_confirm(struct merge *, dw_batch *out); /* in place of all pullers, for this epoch */
-/* Stops waiting for the puller until it has connected again. If it returns true, the caller saves the progress. */
-bool starts_give_up(struct merge_state *, uint64_t puller);
+/* Confirms this start in place of one puller, or of all if `cluster` is this one. If that ends a wait, it returns true,
+ * and the caller saves the progress. */
+bool starts_confirm(struct merge_state *, uint64_t cluster);
 
 /* Returns true if this cluster must catch up before it uses its rights to the key. */
 bool recovery_waits(const struct merge *, struct slice key);

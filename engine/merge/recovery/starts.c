@@ -42,6 +42,7 @@ static int await_first_link(struct merge *m, struct write_view *v, struct slice 
 
 /* ---- confirmed starts ------------------------------------------------------------------------------ */
 
+/* A cluster that no longer pulls directly confirms through the others, by merging a write of this epoch. */
 static bool is_unconfirmed(const struct merge_state *s, const struct merge_row *connected, struct slice key) {
   if (connected->number >= s->start_lsn || merge_is_forgotten(s, connected->holder) ||
       merge_has_left(&s->progress, connected->holder, key))
@@ -49,11 +50,18 @@ static bool is_unconfirmed(const struct merge_state *s, const struct merge_row *
   EACH_ROW(r, &s->progress, ROW_CONNECTED) {
     if (r->holder == connected->holder && r->number >= s->start_lsn && slice_begins(key, row_prefix(r))) return false;
   }
-  return true;
+  return !merge_rows_seen(&s->progress, connected->holder, key, s->start_origin);
 }
 
 bool starts_awaits(const struct merge_state *s, const struct merge_row *r) {
-  return r->kind == ROW_CONNECTED && is_unconfirmed(s, r, row_prefix(r)) && merge_has_rights(s, s->cluster);
+  if (r->kind != ROW_CONNECTED || r->number >= s->start_lsn) return false;
+  EACH_ROW(rule, &s->settings, ROW_RULE) {
+    const struct slice keys = narrower_prefix(rule, row_prefix(r));
+    const struct merge_rule of_keys = merge_rule_of(s, keys);
+    const bool spends = of_keys.kind == MERGE_BOUNDED || (of_keys.kind == MERGE_HOME && of_keys.cluster == s->cluster);
+    if (spends && prefixes_overlap(row_prefix(rule), row_prefix(r)) && is_unconfirmed(s, r, keys)) return true;
+  }
+  return false;
 }
 
 bool starts_awaits_any(const struct merge_state *s) {
@@ -78,10 +86,11 @@ bool starts_accept_hello(dw_engine *e, const struct merge_state *s, const struct
 int starts_await_confirmation(struct merge *m, struct write_view *v, struct slice key, const char *action) {
   const struct merge_state *s = &m->state;
   if (!s->confirms_starts) return DW_OK;
+  const bool is_prepared = write_view_locking(v)->releases; /* its wait would hold up other transactions */
   EACH_ROW(r, &s->progress, ROW_CONNECTED) {
     if (!slice_begins(key, row_prefix(r)) || !is_unconfirmed(s, r, key)) continue;
-    if (write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
-    return dw_fail(write_view_locking(v)->releases ? DW_TIMEOUT : DW_CONFLICT,
+    if (!is_prepared && write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
+    return dw_fail(is_prepared ? DW_TIMEOUT : DW_CONFLICT,
                    "nothing was done: this cluster cannot %s until the cluster %s confirms its start. If this one "
                    "was not replaced, run `dabbawal merge stop-waiting NODE %s`",
                    action, r->name, s->name);
@@ -97,31 +106,41 @@ int recovery_check_spending(struct merge *m, struct write_view *v, struct slice 
 
 /* ---- the operator ---------------------------------------------------------------------------------- */
 
-int starts_confirm(struct merge *m, dw_batch *out) {
-  const dw_lsn start_lsn = engine_newest_epochs(m->engine, false).restart;
-  EACH_ROW(r, &m->state.progress, ROW_CONNECTED) r->number = start_lsn;
-  return merge_save_progress(m, out);
-}
-
-bool starts_give_up(struct merge_state *s, uint64_t puller) {
-  const size_t count = s->progress.count;
-  for (size_t i = count; i-- > 0;) {
-    struct merge_row *r = &s->progress.at[i];
-    if (r->holder == puller && starts_awaits(s, r)) merge_rows_remove_one(&s->progress, r);
+bool starts_confirm(struct merge_state *s, uint64_t cluster) {
+  bool was_awaited = false;
+  EACH_ROW(r, &s->progress, ROW_CONNECTED) {
+    if ((cluster != s->cluster && r->holder != cluster) || !starts_awaits(s, r)) continue;
+    r->number = s->start_lsn;
+    was_awaited = true;
   }
-  return s->progress.count != count;
+  return was_awaited;
 }
 
-/* The operator who turns it on vouches for the present epoch. A follower with an older release would ignore it. */
-int merge_decide_confirm_starts(void *is_on, struct write_view *v, dw_batch *out) {
+/* The operator vouches for the present epoch. A puller that has not connected since an upgrade has no row yet. */
+static int list_pullers(struct merge *m, dw_batch *out, const struct merge_rows *pullers) {
+  struct merge_state *s = &m->state;
+  const dw_lsn start_lsn = engine_newest_epochs(m->engine, false).restart;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && pullers && i < pullers->count; i++) {
+    struct merge_row row = pullers->at[i];
+    row.kind = ROW_CONNECTED;
+    if (merge_links_part_of(s, row_prefix(&row))) rc = merge_rows_raise(&s->progress, &row, &(bool){false});
+  }
+  EACH_ROW(r, &s->progress, ROW_CONNECTED) r->number = start_lsn;
+  return rc ? rc : merge_save_progress(m, out);
+}
+
+/* A follower with an older release would ignore the setting. */
+int merge_decide_confirm_starts(void *arg, struct write_view *v, dw_batch *out) {
+  const struct merge_start_setting *x = arg;
   struct merge *m;
   int rc = merge_begin(v, &m);
-  if (rc || *(const bool *)is_on == m->state.confirms_starts) return rc;
+  if (rc || x->is_on == m->state.confirms_starts) return rc;
   m->trigger->loaded = false;
   if (!merge_rows_remove(&m->state.settings, ROW_CONFIRMS_STARTS, 0, (struct slice){0})) {
     rc = features_check(m->engine, BLOCK_FEATURE_EXTENDED_MERGE);
     if (rc == DW_OK) rc = merge_rows_add(&m->state.settings, &(struct merge_row){.kind = ROW_CONFIRMS_STARTS});
-    if (rc == DW_OK) rc = starts_confirm(m, out);
+    if (rc == DW_OK) rc = list_pullers(m, out, x->pullers);
   }
   return rc ? rc : merge_save_settings(m, v, out);
 }

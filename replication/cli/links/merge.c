@@ -168,7 +168,7 @@ cli_table cli_merge = {
   {"merge", "confirm-starts", "NODE on|off", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
    "keep a replaced cluster from spending again",
    "With on, home writes and sales wait after each start or failover of NODE's cluster, until the clusters that pull from it have "
-   "connected. merge stop-waiting ends the wait for one of them, or with the cluster's own name for this start. Upgrade all nodes first." TO_PRIMARY, NO_FLAGS,
+   "connected. Until the next start, merge stop-waiting ends the wait for one of them, or with the cluster's own name for all. Upgrade all nodes first." TO_PRIMARY, NO_FLAGS,
    .data = WORDS("DW.MERGE", "CONFIRMSTARTS")},
   {"merge", "replace", "NODE CLUSTER INCARNATION", 3, 3, cli_forward, CLI_ACTS | CLI_DIALS,
    "declare which cluster has a name",

@@ -296,10 +296,28 @@ def the_pullers_or_the_operator_confirm_a_start(a, b, c):
     dabbawal("merge", "stop-waiting", a.resp, "n1")
     a.call("DW.COMMIT", transaction, "ACCEPTRISK")
     assert a.pipeline("INCR own", "GET own:order") == [3, "1"]
-    assert merge_status(a.restart())["awaited"] == "n2"
+    assert sorted(merge_status(a.restart())["awaited"].split(",")) == ["n2", "n3"]
     says(dabbawal("merge", "confirm-starts", a.resp, "no", code=None), "on or off")
     dabbawal("merge", "confirm-starts", a.resp, "off")
     assert a.call("INCR", "own") == 4
+
+
+def a_former_puller_confirms_a_start_through_a_hub(a, b, c):
+    link(b, a, c)
+    pull(c, a)
+    confirm_starts(a)
+    dabbawal("link", "remove", c.resp, "n1")
+    assert a.restart().call("INCR", "own") == 1
+
+
+def a_puller_of_other_keys_is_not_awaited(a, b):
+    set_up(a, b)
+    confirm_starts(a)
+    dabbawal("link", "add", b.resp, "n1", a.resp, "--prefix", "tick")
+    dabbawal("link", "add", a.resp, "shop", "127.0.0.1:1", "--prefix", "stock")
+    deliver(a, b)
+    b.stop()
+    assert not merge_status(a.restart())["recovering"]
 
 
 def a_start_is_confirmed_only_for_the_keys_that_a_cluster_shares(a, b, c):
@@ -468,6 +486,7 @@ play(a_restored_test_copy_does_not_take_the_place_of_its_original, a_copied_dire
      a_replaced_cluster_that_returns_confirms_no_reservation, a_backup_from_before_the_link_pays_nothing,
      a_replaced_cluster_that_confirms_starts_pays_nothing_alone, a_replaced_source_that_confirms_starts_pays_nothing,
      two_replaced_clusters_do_not_confirm_each_other, the_pullers_or_the_operator_confirm_a_start, a_start_is_confirmed_only_for_the_keys_that_a_cluster_shares,
+     a_former_puller_confirms_a_start_through_a_hub, a_puller_of_other_keys_is_not_awaited,
      only_force_accepts_a_backup_from_before_the_link, a_backup_from_before_the_link_of_some_keys_protects_only_those,
      a_cluster_whose_stock_would_count_twice_spends_no_other_key, a_backup_from_before_a_second_link_of_the_keys_pays_nothing,
      a_reservation_is_not_confirmed_before_the_recovery, a_cluster_that_was_never_linked_goes_on_when_the_operator_says_so,

@@ -165,6 +165,18 @@ def starts_are_confirmed_only_once_all_nodes_are_upgraded(a, follower):
     await_("the upgrade", lambda: a.ask("DW.MERGE", "CONFIRMSTARTS", "ON") == "OK")
 
 
+def a_puller_from_before_the_upgrade_must_confirm_starts(a, b):
+    a.programs = b.programs = older_programs
+    set_up(a, b, rules=RULES)
+    link_both_ways(a, b)
+    b.stop()
+    upgrade(a)
+    a.call("DW.MERGE", "CONFIRMSTARTS", "ON")
+    assert merge_status(a.restart())["awaited"] == "n2"
+    b.start()
+    await_recovery(a)
+
+
 with Processes("older-release") as building:
     older_programs = build_release(SOURCE, "9fddb84", building.dir)
     if older_programs:
@@ -172,6 +184,6 @@ with Processes("older-release") as building:
              a_later_puller_with_an_older_release_stops_only_its_own_link, a_region_is_replaced_beside_one_with_an_older_release,
              a_restored_source_waits_only_until_an_older_puller_connects, an_upgrade_does_not_stop_a_source_that_went_on_without_lost_writes,
              a_backup_of_the_older_release_knows_its_pullers, a_backup_of_the_older_release_from_before_the_link_pays_nothing,
-             starts_are_confirmed_only_once_all_nodes_are_upgraded)
+             starts_are_confirmed_only_once_all_nodes_are_upgraded, a_puller_from_before_the_upgrade_must_confirm_starts)
     else:
         skip("this copy of the source does not have the commit 9fddb84")

@@ -166,7 +166,7 @@ static void replace_original(struct cluster *c, struct linked_link *added) {
   const bool returns_alone = w->seed % 5 == 0; /* the original is down meanwhile, and confirms its starts */
   cluster_secure(c);
   cluster_secure(added->to);
-  if (returns_alone) cluster_write_now(c, merge_decide_confirm_starts, &(bool){true});
+  if (returns_alone) cluster_write_now(c, merge_decide_confirm_starts, &(struct merge_start_setting){.is_on = true});
   change_places(c, &w->twin);
   if (returns_alone) shut_down(&w->twin);
   added->must_refuse = added->is_refused = false;
