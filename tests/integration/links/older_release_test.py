@@ -124,7 +124,8 @@ def an_upgrade_does_not_stop_a_source_that_went_on_without_lost_writes(a, b):
     pull(b, a)
     shutil.copytree(a.stop().dir, "copy")
     a.start().set("own", 1)
-    for _ in range(2):  # the progress follows the writes
+    b.restart()  # the progress can trail the writes by any number of commits, except at the start of a connection
+    for _ in range(2):
         deliver(a, b)
     shutil.rmtree(a.kill().dir)
     shutil.move("copy", a.dir)
