@@ -15,7 +15,8 @@
 struct range_cache {
   pthread_mutex_t mu; /* guards the rest */
   struct cached_range *root, *oldest, *newest;
-  size_t bytes, limit, said; /* said: `bytes` when the caller was last notified; see range_cache_add */
+  atomic_size_t bytes; /* may be read without mu */
+  size_t limit, said;  /* said: `bytes` when the caller was last notified; see range_cache_add */
   uint64_t generation;
   uint32_t random;
 };
@@ -258,18 +259,20 @@ bool range_cache_add(struct range_cache *c, struct cached_range *s) {
 }
 
 bool range_cache_any(struct range_cache *c) {
-  pthread_mutex_lock(&c->mu);
-  const bool any = c->root;
-  pthread_mutex_unlock(&c->mu);
-  return any;
+  return c->bytes != 0;
 }
 
-struct cached_range *range_cache_find(struct range_cache *c, uint64_t generation, const void *key, size_t klen) {
+struct cached_range *range_cache_peek(struct range_cache *c, uint64_t generation, const void *key, size_t klen) {
   pthread_mutex_lock(&c->mu);
   struct cached_range *s = at_or_before(c, key, klen);
   if (s && (s->generation > generation || !reaches(s, key, klen))) s = NULL;
   if (s) atomic_fetch_add_explicit(&s->refs, 1, memory_order_relaxed);
   pthread_mutex_unlock(&c->mu);
+  return s;
+}
+
+struct cached_range *range_cache_find(struct range_cache *c, uint64_t generation, const void *key, size_t klen) {
+  struct cached_range *s = range_cache_peek(c, generation, key, klen);
   if (s && !atomic_load_explicit(&s->found, memory_order_relaxed)) atomic_store(&s->found, true);
   return s;
 }
@@ -358,10 +361,7 @@ void range_cache_free(struct range_cache *c) {
 }
 
 size_t range_cache_bytes(struct range_cache *c) {
-  pthread_mutex_lock(&c->mu);
-  const size_t bytes = c->bytes;
-  pthread_mutex_unlock(&c->mu);
-  return bytes;
+  return c->bytes;
 }
 
 size_t range_cache_set_limit(struct range_cache *c, size_t bytes) {

@@ -98,6 +98,8 @@ size_t range_cache_bytes(struct range_cache *); /* the memory in use */
 
 /* Returns the range that covers `key` and is valid for `generation`, or NULL. The caller must unref it. */
 struct cached_range *range_cache_find(struct range_cache *, uint64_t generation, const void *key, size_t klen);
+/* Like range_cache_find, but does not count as a use that delays the range's eviction. */
+struct cached_range *range_cache_peek(struct range_cache *, uint64_t generation, const void *key, size_t klen);
 /* Finds the start of a nearby range after `key` that is valid for `generation` and large enough to be worth
  * switching to. */
 void range_cache_next(struct range_cache *, uint64_t generation, const void *key, size_t klen,

@@ -13,6 +13,7 @@
 #define BLOCK_CACHE_SHARE 8u /* the block cache always keeps 1/8 of the budget */
 #define TRIAL 2u             /* evaluate the hit rate after inserting this multiple of the capacity */
 #define WORTH_HITS 4u        /* at least one in this many iterators should be served from the cache alone */
+#define WORTH_LOOKUPS 2u     /* or the cache should answer this many point reads for each of the other iterators */
 #define BYPASS_FACTOR 16u    /* otherwise the cache is bypassed for this multiple of the trial's length */
 #define MIN_TRIAL_ITERS 256u /* minimum number of iterators in a trial */
 #define FILL_SHARE 8u        /* one iterator may fill 1/8 of the capacity, so a full scan evicts no more */
@@ -30,6 +31,7 @@ struct range_iters {
   atomic_uint_fast64_t reported, limit;
   _Atomic(struct collector *) spare;     /* an unused buffer, kept to avoid page faults */
   atomic_uint_fast64_t inserted, opened; /* in this trial: bytes inserted; iterators that read the files */
+  atomic_uint_fast64_t lookups;          /* in this trial: point reads that the cache has answered */
   pthread_mutex_t mu;                    /* guards the rest */
   uint64_t row_cache_bytes, wanted; /* bytes that the row cache uses; bytes that the range cache may use if available */
   uint64_t made, bypass_left;       /* iterators in this trial; iterators that will still bypass the cache */
@@ -347,7 +349,8 @@ static int64_t evaluate_hit_rate(struct range_iters *a) {
   if (a->bypass_left) return --a->bypass_left ? 0 : all;
   a->made++;
   if (a->made < MIN_TRIAL_ITERS || atomic_load(&a->inserted) < TRIAL * atomic_load(&a->limit)) return 0;
-  const bool useless = atomic_load(&a->opened) > a->made - a->made / WORTH_HITS;
+  const uint64_t opened = atomic_load(&a->opened), lookups = atomic_exchange(&a->lookups, 0);
+  const bool useless = opened > a->made - a->made / WORTH_HITS && lookups < opened * WORTH_LOOKUPS;
   if (useless) a->bypass_left = BYPASS_FACTOR * a->made;
   a->made = 0;
   atomic_store(&a->inserted, 0);
@@ -386,6 +389,23 @@ int range_iters_create_iter(struct range_iters *a, const dw_range *range, struct
   s->range.to_len = r.to_len;
   *out = &s->base;
   return DW_OK;
+}
+
+/* ---- point reads ----------------------------------------------------------------------------- */
+
+/* A range of any generation will do: if it is outdated for a key, a memtable shadows that key. The read does not keep
+ * the range cached, because the row cache holds the keys that are read often. */
+bool range_iters_look(struct range_iters *a, const void *key, size_t klen, store_see_fn see, void *arg, int *rc) {
+  struct cached_range *range = range_cache_any(a->all) ? range_cache_peek(a->all, UINT64_MAX, key, klen) : NULL;
+  if (!range) return false;
+  atomic_fetch_add_explicit(&a->lookups, 1, memory_order_relaxed);
+  const uint32_t i = cached_range_before(range, key, klen);
+  size_t n = 0;
+  const char *next = i < range->count ? cached_range_key(range, i, &n) : NULL;
+  const char *val = next && key_cmp(next, n, key, klen) == 0 ? cached_range_value(range, i, &n) : NULL;
+  *rc = val ? see(arg, val, n) : DW_NOT_FOUND;
+  cached_range_unref(range);
+  return true;
 }
 
 /* ---- invalidation ---------------------------------------------------------------------------- */

@@ -1,5 +1,5 @@
 /* Iterators over a store's files that use the range cache (range_cache.h). On a miss they fall back to the store's
- * own iterator and fill the cache as they advance.
+ * own iterator and fill the cache as they advance. Point reads use the cached ranges too, but do not fill them.
  *
  * Creating an iterator is cheap. All iterators created between two changes of the files share one snapshot of the
  * underlying store, and the store's iterator is created only on a miss.
@@ -34,6 +34,10 @@ void range_iters_set_row_cache_bytes(struct range_iters *, uint64_t bytes);
 /* Creates an iterator over user keys, like store_ops.iter_range. During the call, no other thread may change which
  * writes the write buffer shadows. */
 int range_iters_create_iter(struct range_iters *, const dw_range *, struct store_iter **out);
+
+/* Looks up a user key, without its namespace byte, that no memtable has. Returns false if no cached range covers it.
+ * Otherwise sets *rc to the result of `see`, or to DW_NOT_FOUND. */
+bool range_iters_look(struct range_iters *, const void *key, size_t klen, store_see_fn see, void *arg, int *rc);
 
 /* Reports a write to the files, even a failed one. The runs hold all keys that were written. If n is 0, any key may
  * have changed. */

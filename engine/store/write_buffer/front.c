@@ -166,9 +166,10 @@ static int drain(struct front *f) {
   atomic_fetch_add(&f->sent, 2);
   pthread_mutex_unlock(&f->mu);
   int rc = write_under(f, &body, 1, NULL, 0, &end);
-  /* Both caches must be current before readers stop searching this memtable. */
-  if (rc == DW_OK && f->cache) row_cache_update(f->cache, &body, &f->readers, front_row_cache_grew, f);
+  /* Both caches must be current before readers stop searching this memtable. The range cache comes first, because
+   * point reads copy its records into the row cache. */
   scans_forget(f, p);
+  if (rc == DW_OK && f->cache) row_cache_update(f->cache, &body, &f->readers, front_row_cache_grew, f);
   pthread_mutex_lock(&f->mu);
   f->rc = rc;
   if (rc == DW_OK) {

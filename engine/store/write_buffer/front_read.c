@@ -108,14 +108,21 @@ static int look_in_files(struct front *f, const void *key, size_t klen, struct s
   return rc;
 }
 
-/* Reads a key from the underlying store. */
+/* Clients often scan for keys and then get their values. */
+static bool look_in_ranges(struct front *f, const uint8_t *key, size_t klen, struct seen *seen, int *rc) {
+  return f->range_iters && klen && *key == NS_USER &&
+         range_iters_look(f->range_iters, key + 1, klen - 1, see_file, seen, rc);
+}
+
+/* Reads a key from the range cache or the underlying store. */
 static int look_under(struct front *f, uint64_t hash, const void *key, size_t klen, store_see_fn see, void *arg) {
   struct seen seen = {.see = see, .arg = arg, .hash = hash, .key = key, .klen = klen};
   if (is_for_cache(f, key, klen)) {
     seen.front = f;
     seen.ticket = row_cache_ticket(f->cache, hash);
   }
-  int rc = look_in_files(f, key, klen, &seen);
+  int rc;
+  if (!look_in_ranges(f, key, klen, &seen, &rc)) rc = look_in_files(f, key, klen, &seen);
   if (rc == DW_WOULD_BLOCK) return rc;
   if (rc == DW_NOT_FOUND && !seen.there) keep(&seen, NULL);
   large_values_note_key(f->large, key, klen, seen.n); /* the value may predate the hints, or come from a checkpoint */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/store/block_cache_stats.h"
 #include "engine/store/cache/row_cache.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -446,6 +447,35 @@ START_TEST(a_cached_scan_sees_a_write_whichever_way_it_was_written) {
 }
 END_TEST
 
+START_TEST(gets_after_a_scan_skip_the_files_and_see_a_write_whichever_way_it_was_written) {
+  static const unsigned rounds[] = {2, 3, 11}; /* as above */
+  static struct block_counts counts;
+  struct test_batch b = {0};
+  unsigned seen[PAIRS] = {0};
+  char why[sizeof wrong] = "no iterator";
+  fixture_init(&f, FIXTURE_FRONT);
+  f.opt.memtable_bytes = 65536;
+  f.opt.record_cache_bytes = 1;
+  f.opt.counts = &counts;
+  fixture_open(&f);
+  for (unsigned i = 0; i < PAIRS; i++) {
+    put_pair(&b, i, 1, 0);
+    atomic_store(&written[i], 1);
+  }
+  must_write(&f, &b, 1);
+  batch_free(&b);
+  ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
+  ck_assert_msg(scan_is_right(seen, why, sizeof why), "%s", why);
+  const uint64_t blocks = counts.hits + counts.misses;
+  for (unsigned i = 0; i < PAIRS; i++) ck_assert_uint_eq(value_of(i, 'a') + value_of(i, 'b'), 2);
+  ck_assert_uint_eq(counts.hits + counts.misses, blocks);
+  write_some(rounds[_i]);
+  ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
+  for (unsigned i = 0; i < PAIRS; i++) ck_assert_uint_eq(value_of(i, 'a'), atomic_load(&written[i]));
+  fixture_free(&f);
+}
+END_TEST
+
 /* In the store's files, and in the cache. */
 static void put_and_read(const char *key, const char *val, dw_lsn lsn) {
   struct test_batch b = {0};
@@ -563,6 +593,7 @@ int main(void) {
   tcase_add_test(t, a_value_stays_unchanged_while_a_reader_uses_it);
   tcase_add_test(in_front, no_reader_gets_an_old_value_whichever_way_it_was_written);
   tcase_add_loop_test(in_front, a_cached_scan_sees_a_write_whichever_way_it_was_written, 0, 3);
+  tcase_add_loop_test(in_front, gets_after_a_scan_skip_the_files_and_see_a_write_whichever_way_it_was_written, 0, 3);
   tcase_add_test(t, what_a_writer_may_wait_for_does_not_grow_with_the_cache);
   tcase_add_test(t, a_cache_takes_memory_when_it_is_used_and_too_little_makes_none);
   tcase_add_test(in_front, that_a_key_is_not_there_is_known_until_it_is_written);

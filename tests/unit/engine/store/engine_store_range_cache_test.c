@@ -142,6 +142,59 @@ START_TEST(while_nothing_hides_a_write_nothing_is_kept) {
 }
 END_TEST
 
+/* Returns the value, "-" for a missing key, or "?" if no cached range covers the key. */
+static const char *looked_up(const char *key) {
+  static char out[16];
+  struct store_copy copy = {0};
+  int rc;
+  if (!range_iters_look(a, key, strlen(key), store_copy_value, &copy, &rc)) return "?";
+  if (rc == DW_NOT_FOUND) return "-";
+  snprintf(out, sizeof out, "%.*s", (int)copy.n, copy.val);
+  store_free_copy(copy.val);
+  return out;
+}
+
+START_TEST(a_point_read_uses_only_the_keys_that_a_scan_has_covered) {
+  struct store_iter *it;
+  put("a", "0");
+  put("bb", "1");
+  put("c", "");
+  put("e", "2");
+  ck_assert_str_eq(looked_up("bb"), "?");
+  ck_assert_int_eq(range_iters_create_iter(a, &(dw_range){"b", 1, "e", 1}, &it), DW_OK);
+  ck_assert_str_eq(walked(it), "bb=1 c= ");
+  it->ops->iter_destroy(it);
+  static const char *const expected[][2] = {{"a", "?"}, {"b", "-"}, {"bb", "1"}, {"bbb", "-"},
+                                            {"c", ""},  {"d", "-"}, {"e", "?"}};
+  for (size_t i = 0; i < sizeof expected / sizeof *expected; i++)
+    ck_assert_str_eq(looked_up(expected[i][0]), expected[i][1]);
+  put("d", "3");
+  say("d");
+  ck_assert_str_eq(looked_up("d"), "?");
+}
+END_TEST
+
+/* No scan is repeated while its range is cached, so only the point reads make the cache worth filling. */
+START_TEST(ranges_are_cached_only_while_scans_or_point_reads_use_them) {
+  enum { GROUPS = 400, SCANS = 3 * GROUPS, READS = 3 };
+  const bool reads = _i;
+  char key[16], val[8000];
+  unsigned cached = 0;
+  memset(val, 'v', sizeof val - 1);
+  val[sizeof val - 1] = 0;
+  for (unsigned i = 0; i < GROUPS; i++) snprintf(key, sizeof key, "%04u", i), put(key, val);
+  for (unsigned i = 0; i < SCANS; i++) {
+    struct store_iter *it = iter();
+    snprintf(key, sizeof key, "%04u", i % GROUPS);
+    it->ops->iter_seek(it, key, strlen(key));
+    it->ops->iter_destroy(it);
+    for (unsigned k = 0; reads && k < READS; k++) cached += *looked_up(key) == 'v';
+  }
+  ck_assert_uint_eq(cached, reads ? SCANS * READS : 0);
+  ck_assert_int_eq(range_iters_any_cached(a), reads);
+}
+END_TEST
+
 /* Such a seek collects an empty range. Two of those would have the same start in the cache. */
 START_TEST(seeks_to_values_that_are_too_large_to_cache) {
   static char large[20000];
@@ -249,6 +302,8 @@ int main(void) {
   tcase_add_test(t, an_iterator_does_not_see_what_a_later_one_has_brought);
   tcase_add_test(t, who_was_overtaken_by_a_write_brings_nothing);
   tcase_add_test(t, while_nothing_hides_a_write_nothing_is_kept);
+  tcase_add_test(t, a_point_read_uses_only_the_keys_that_a_scan_has_covered);
+  tcase_add_loop_test(t, ranges_are_cached_only_while_scans_or_point_reads_use_them, 0, 2);
   tcase_add_test(t, seeks_to_values_that_are_too_large_to_cache);
   tcase_add_test(t, it_moves_as_the_stores_own);
   suite_add_tcase(s, t);
