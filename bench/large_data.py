@@ -59,7 +59,7 @@ def run_tool(*words: object) -> float:
     return usage.ru_maxrss / 1024
 
 
-def measure(gigabytes: float, value_bytes: int, memory: str) -> dict[str, tuple[float, float]]:
+def measure(gigabytes: float, value_bytes: int, memory: str, cache: str) -> dict[str, tuple[float, float]]:
     """Returns the seconds of each operation, and the peak MiB of the process that needed most."""
     results: dict[str, tuple[float, float]] = {}
     keys = max(1, round(gigabytes * 1e9 / value_bytes / BATCH)) * BATCH
@@ -82,7 +82,7 @@ def measure(gigabytes: float, value_bytes: int, memory: str) -> dict[str, tuple[
     with Processes("large-data") as processes:
         key_file, archive = f"{processes.dir}/master.key", f"{processes.dir}/archive"
         dabbawal("keys", "init", key_file)
-        flags = ("--memory", memory, "--key-file", key_file)
+        flags = ("--memory", memory, "--block-cache", cache, "--key-file", key_file)
         primary, restored = Node(processes, "primary").start(*flags), Node(processes, "restored")
         follower = Node(processes, "follower", follows=primary)
         with timed("Load", primary):
@@ -122,9 +122,10 @@ def main() -> None:
     parser.add_argument("--bin", default="build/release", help="where the programs are (%(default)s)")
     parser.add_argument("--value-bytes", type=int, default=4000, help="(%(default)s)")
     parser.add_argument("--memory", default="512MiB", help="of each node (%(default)s)")
+    parser.add_argument("--cache", default="8MiB", help="of each node; small, so that every amount fills it (%(default)s)")
     options = parser.parse_args()
     use_programs(options.bin)
-    columns = [measure(gigabytes, options.value_bytes, options.memory) for gigabytes in options.gigabytes]
+    columns = [measure(gigabytes, options.value_bytes, options.memory, options.cache) for gigabytes in options.gigabytes]
     print(f"| Operation | {' | '.join(f'{gigabytes:g} GB' for gigabytes in options.gigabytes)} |\n{'|---' * (len(columns) + 1)}|")
     for name in columns[0]:
         print(f"| {name} | {' | '.join(f'{column[name][0]:.3g} s, {column[name][1]:.0f} MiB' for column in columns)} |")
