@@ -41,8 +41,9 @@ DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
 
 /* Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up.
  * Payments and sales that only they know of can then be made again. Unlike dw_merge_forget, it affects only this
- * cluster, and a later recovery waits for that cluster again. The cluster's own name declares that no link is
- * missing from restored data, or else confirms its start. Errors: DW_NOT_FOUND if the name is of no such kind. */
+ * cluster, and a later recovery waits for that cluster again. This cluster's own name declares that no link is
+ * missing from restored data, or else that this cluster was not replaced. Errors: DW_NOT_FOUND if the name is of no
+ * such kind. */
 DW_API int dw_merge_stop_waiting(dw_engine *, const char *name);
 
 /* If `on` is not 0, home writes and sales wait after each later start or failover, until every cluster that pulls the

@@ -66,7 +66,8 @@ static int check_waiting(struct write_view *v, const void *key, size_t klen) {
   return check_home(&merge_of(write_view_engine(v))->state, (struct slice){key, klen});
 }
 
-/* The commit of a prepared transaction was promised, so it is not refused. It only waits for a confirmed start. */
+/* The commit of a prepared transaction was promised, so only an unconfirmed start postpones it: the commit then fails
+ * with DW_TIMEOUT, and the transaction stays prepared. */
 static int check_may_write(struct local *l, struct slice key) {
   const struct merge_state *s = &l->m->state;
   int rc = check_home(s, key);

@@ -162,8 +162,8 @@ cli_table cli_merge = {
   {"merge", "stop-waiting", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
    "recover without the writes of a one-way link",
    "Ends a recovery's wait for a cluster that is linked in only one direction, or for a link that has not caught up. merge status lists what "
-   "the cluster waits for. Payments and sales that only they know of can then be made again. The cluster's own name declares that no link is missing "
-   "from restored data, or else confirms its start." TO_PRIMARY, NO_FLAGS,
+   "the cluster waits for. Payments and sales that only they know of can then be made again. This cluster's own name declares that no link is missing "
+   "from restored data, or else, with confirm-starts, that this cluster was not replaced." TO_PRIMARY, NO_FLAGS,
    .data = WORDS("DW.MERGE", "STOPWAITING")},
   {"merge", "confirm-starts", "NODE on|off", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
    "keep a replaced cluster from spending again",

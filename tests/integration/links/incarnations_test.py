@@ -14,7 +14,7 @@ from processes import await_
 from scenes import play, says
 
 REPLACED = "has accepted a replacement of this one"
-UNCONFIRMED = "confirms its start"
+UNCONFIRMED = "confirms that this one was not replaced"
 SPENDING = ("DECRBY own 400", "DECRBY stock 1")
 
 
