@@ -73,8 +73,9 @@ static int check_may_write(struct local *l, struct slice key) {
   int rc = check_home(s, key);
   const bool may_wait = recovery_is_unfinished(s) || s->recovery.lacks_link || s->has_new_home || s->confirms_starts;
   if (rc || !(may_wait || l->m->first_link_due_ns)) return rc;
-  if (merge_rule_of(s, key).kind != MERGE_HOME) return DW_OK;
-  if (write_view_locking(l->view)->releases) return starts_await_confirmation(l->m, l->view, key, "commit as a home");
+  const bool is_prepared = write_view_locking(l->view)->releases;
+  if (merge_rule_of(s, key).kind != MERGE_HOME) return is_prepared ? DW_OK : recovery_check_not_replaced(l->m, key);
+  if (is_prepared) return starts_await_confirmation(l->m, l->view, key, "commit as a home");
   rc = recovery_check_spending(l->m, l->view, key, "write as a home");
   return rc ? rc : home_await_others(l->m, l->view, key);
 }

@@ -92,7 +92,7 @@ int starts_await_confirmation(struct merge *m, struct write_view *v, struct slic
     if (!is_prepared && write_trigger_may_wait(v, LINK_WAIT_NS)) return merge_tasks_delay_write(m, v, key);
     return dw_fail(is_prepared ? DW_TIMEOUT : DW_CONFLICT,
                    "nothing was done: this cluster cannot %s until the cluster %s confirms that this one was not "
-                   "replaced. If you know that, run `dabbawal merge stop-waiting NODE %s`",
+                   "replaced. `dabbawal merge stop-waiting NODE %s` skips that, and may spend twice",
                    action, r->name, s->name);
   }
   return DW_OK;

@@ -182,6 +182,16 @@ bool recovery_waits(const struct merge *m, struct slice key) {
   return find_wait(m, key) || awaits_list_of_pullers(m, key) || recovery_may_lack_link(&m->state, key);
 }
 
+static bool knows_replacement(const struct merge_state *s, const struct merge_row *wait) {
+  const struct merge_origin own = {s->cluster, s->recovery.incarnation};
+  return wait->kind == ROW_REPLACED || merge_was_replaced(&s->progress, s->cluster, own, (struct slice){0});
+}
+
+int recovery_check_not_replaced(const struct merge *m, struct slice key) {
+  const struct merge_row *r = m->state.recovery.is_replaced ? find_wait(m, key) : NULL;
+  return r && knows_replacement(&m->state, r) ? recovery_check(m, key, "write linked keys") : DW_OK;
+}
+
 int recovery_check(const struct merge *m, struct slice key, const char *action) {
   const struct merge_state *s = &m->state;
   if (recovery_may_lack_link(s, key))
@@ -218,8 +228,7 @@ int recovery_check(const struct merge *m, struct slice key, const char *action) 
                    "nothing was done: this cluster cannot %s: it may lack writes that are in %s, which only pulls. See "
                    "`dabbawal link list` there, pull from it, or run `dabbawal merge stop-waiting`",
                    action, name.text);
-  const struct merge_origin own = {s->cluster, s->recovery.incarnation};
-  if (r->kind == ROW_REPLACED || merge_was_replaced(&s->progress, s->cluster, own, (struct slice){0}))
+  if (knows_replacement(s, r))
     return dw_fail(DW_CONFLICT,
                    "nothing was done: the cluster %s has accepted a replacement of this one, so it cannot %s. Stop it, "
                    "and send its clients to the replacement",

@@ -20,7 +20,7 @@ def back_up(node):
 
 def a_twin_has_no_rights_until_it_is_declared_the_replacement(a, b, twin):
     link(a, b)
-    a.pipeline("SET own 500", "INCRBY stock 100")
+    a.pipeline("SET own 500", "INCRBY stock 100", "SET note 1")
     dabbawal("restore", back_up(a), twin.dir)
     twin.start().set("order", "kept")
     await_("the twin to hear of the original", lambda: merge_status(twin)["replaced"])
@@ -36,7 +36,8 @@ def a_twin_has_no_rights_until_it_is_declared_the_replacement(a, b, twin):
     await_("the original to hear of it", lambda: merge_status(a)["replaced"])
     says(a.ask("DECR", "own"), "has accepted a replacement of this one")
     says(dabbawal("status", a.resp, code=None), "was replaced")
-    a.set("late", 1)
+    for write in "SET late 1", "DEL note", "INCR count", "HSET cart tea 1":
+        says(a.ask(*write.split()), "has accepted a replacement of this one")
     await_stop(b, "n1", "another cluster has the name n1")
     await_replies([b], ["MGET order late"], [["kept", None]])
 
