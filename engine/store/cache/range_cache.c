@@ -334,13 +334,17 @@ void range_cache_invalidate(struct range_cache *c, uint8_t ns, struct run *const
   }
 }
 
+/* The ranges are freed without the lock, because event loops wait for it. */
 void range_cache_clear(struct range_cache *c) {
   pthread_mutex_lock(&c->mu);
-  for (struct cached_range *s = c->oldest, *next; s; s = next) {
-    next = s->newer;
-    remove_range(c, s);
-  }
+  struct cached_range *s = c->oldest;
+  c->root = c->oldest = c->newest = NULL;
+  c->bytes = 0;
   pthread_mutex_unlock(&c->mu);
+  for (struct cached_range *next; s; s = next) {
+    next = s->newer;
+    cached_range_unref(s);
+  }
 }
 
 /* ---- lifecycle ----------------------------------------------------------------------------- */
@@ -365,6 +369,7 @@ size_t range_cache_bytes(struct range_cache *c) {
 }
 
 size_t range_cache_set_limit(struct range_cache *c, size_t bytes) {
+  if (!bytes) range_cache_clear(c);
   pthread_mutex_lock(&c->mu);
   c->limit = bytes;
   (void)evict(c);
