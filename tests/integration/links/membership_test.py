@@ -40,6 +40,10 @@ def a_twin_has_no_rights_until_it_is_declared_the_replacement(a, b, twin):
         says(a.ask(*write.split()), "has accepted a replacement of this one")
     await_stop(b, "n1", "another cluster has the name n1")
     await_replies([b], ["MGET order late"], [["kept", None]])
+    dabbawal("link", "remove", a.resp, "n2")
+    dabbawal("merge", "unlink", a.resp, "", "--force")
+    a.call("DW.ERASE", "KEY", "note")
+    assert a.call("MGET", "note", "late") == [None, None] and a.set("late", 1)
 
 
 def a_restore_from_before_the_link_does_not_count_its_stock_twice(a, b):
