@@ -104,8 +104,8 @@ bool recovery_waits(const struct merge *, struct slice key);
 int recovery_check(const struct merge *, struct slice key, const char *action);
 /* Returns DW_CONFLICT if this cluster knows that it was replaced. No other cluster would take its write. */
 int recovery_check_not_replaced(const struct merge *, struct slice key);
-/* Like recovery_check, for a write that pays or sells. After a start, it also waits to hear whether this cluster has been replaced
- * meanwhile, and can then return DW_TIMEOUT too. */
+/* Like recovery_check, for a write that pays or sells. After a start, it also waits to hear whether this cluster has
+ * been replaced meanwhile, and can then return DW_TIMEOUT too. */
 int recovery_check_spending(struct merge *, struct write_view *, struct slice key, const char *action);
 /* Call it before `joined` replaces the loaded record. If that brings back a lost write, it records the loss. The write
  * may have been a refund or a confirmation, so the key's open reservations then lose their refunds. */
