@@ -98,6 +98,7 @@ void write_view_set_attempt(struct write_view *, enum token_attempt);
 /* Call this at the end of a decide function that may be slow. If the group has taken too long, the writes after this
  * one move to the next group. */
 void write_view_end_group_if_slow(struct write_view *);
+void write_view_end_group(struct write_view *); /* moves them in any case */
 /* Notes that operation `op` of `out` is an increment, for the trigger.
  * Call it in the order of the operations. Errors: DW_NO_MEMORY. */
 int write_view_note_increment(struct write_view *, uint32_t op, int64_t delta);
@@ -132,6 +133,8 @@ int write_view_require_chosen(struct write_view *, struct chosen_copies);
 void write_view_set_user(struct write_view *, uint32_t user); /* logs the write under this user id */
 /* Returns the commit's timestamp, in ms since the Unix epoch. */
 uint64_t write_view_now_ms(const struct write_view *);
+/* Returns the time with which expiry times are compared: that timestamp, or 0 for an exclusive writer. */
+uint64_t write_view_expiry_ms(const struct write_view *);
 const struct live_options *write_view_options(const struct write_view *); /* the engine's live options */
 
 /* ---- writing --------------------------------------------------------------------------------------- */

@@ -17,7 +17,7 @@
 #define TRACKING_IDLE_NS 600000000000ull /* tracking stops after this long without use */
 #define KEPT_VALUE_BYTES 4096u /* larger values are not tracked; a write that reads one waits until it is applied */
 
-/* Only the holder of the log role uses these fields, except for `asked` and the two tables. */
+/* Only the holder of the log role uses these fields, except for the atomic ones and the two tables. */
 struct conditional_writes {
   atomic_bool asked;          /* a thread has made a read that a write will depend on */
   bool on;                    /* `logged` has everything that is logged but not applied, up to `end` in `epoch` */
@@ -38,7 +38,12 @@ struct conditional_writes {
   struct write_trigger trigger;
   struct key_locks locks;
   struct long_writes long_writes;
+  _Atomic(const char *) exclusive_refusal; /* see exclusive_writer.h */
 };
+
+static inline bool has_exclusive_writer(const struct conditional_writes *x) {
+  return atomic_load_explicit(&x->exclusive_refusal, memory_order_relaxed) != NULL;
+}
 
 struct write_view {
   dw_engine *e;
@@ -58,6 +63,7 @@ struct write_view {
   bool own_run;             /* the group has room for the write in a block of its own */
   bool untracked;           /* set by write_view_skip_tracking */
   bool is_imported;         /* set by write_view_set_imported */
+  bool is_exclusive;        /* set by write_view_be_exclusive */
   bool has_checked_token;   /* set by write_view_check_token_early */
   enum token_attempt attempt;
   bool reads_group;                      /* set by write_view_read_from_group */

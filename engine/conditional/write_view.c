@@ -189,7 +189,7 @@ static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, s
   struct read_key k;
   struct split_string split;
   s->tag = write_view_tag(v);
-  s->now_ms = write_view_now_ms(v);
+  s->now_ms = write_view_expiry_ms(v);
   if (ns != NS_ELEMENTS && !ns_is_database(ns) && v->budget.state == BUDGET_RUNNING) v->budget.state = BUDGET_NONE;
   int rc = write_view_step(v);
   if (rc || (rc = read_key(&k, ns, key, klen))) return rc;
@@ -401,6 +401,10 @@ void write_view_mark_retry(struct write_view *v, dw_lsn lsn) {
   v->unsettled = false; /* the result depends only on that write */
 }
 
+void write_view_end_group(struct write_view *v) {
+  v->ends_group = true;
+}
+
 void write_view_end_group_if_slow(struct write_view *v) {
   v->ends_group = engine_now_ns(v->e) - v->turn->now_ns > SLOW_GROUP_NS;
 }
@@ -431,6 +435,10 @@ uint64_t write_view_tag(const struct write_view *v) {
 
 uint64_t write_view_now_ms(const struct write_view *v) {
   return v->turn->wall_ns / 1000000u;
+}
+
+uint64_t write_view_expiry_ms(const struct write_view *v) {
+  return v->is_exclusive ? 0 : write_view_now_ms(v);
 }
 
 const struct live_options *write_view_options(const struct write_view *v) {

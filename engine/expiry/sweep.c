@@ -8,6 +8,7 @@
 #include "engine/collections/peek.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/pipeline.h"
+#include "engine/conditional/exclusive_writer.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/write_trigger.h"
 #include "engine/core/internal.h"
@@ -272,7 +273,7 @@ void sweep_run(void *arg) {
   if (upkeep != UINT64_MAX) call_at(e, upkeep);
   const uint64_t due = sweep_expired_next(e),
                  eviction = s->eviction ? eviction_next(s->eviction, atomic_load(&s->put_bytes)) : UINT64_MAX;
-  const uint64_t keys = least(due, eviction), orphans = sweep_orphans_next(e);
+  const uint64_t keys = exclusive_writer_exists(e) ? UINT64_MAX : least(due, eviction), orphans = sweep_orphans_next(e);
   const uint64_t next = greatest(least(keys, orphans), s->again_ns);
   if (next == UINT64_MAX) return;
   const uint64_t now = engine_now_ns(e);

@@ -12,6 +12,7 @@
   X(policies)                                                                                                          \
   X(prepared_state)                                                                                                    \
   X(merge)                                                                                                             \
+  X(migration)                                                                                                         \
   X(erasures)                                                                                                          \
   X(consumers)                                                                                                         \
   X(reservations)                                                                                                      \

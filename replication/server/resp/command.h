@@ -14,7 +14,7 @@
 
 #include "replication/server/users/permissions.h"
 
-#define COMMANDS_MAX 320u
+#define COMMANDS_MAX 384u
 #define OUT_SOFT (1u << 20)   /* unsent reply bytes above which commands wait (but see conn_unread_replies.c) */
 #define OUT_HARD (256u << 20) /* a reply that would leave more bytes unsent is refused */
 

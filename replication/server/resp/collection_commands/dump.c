@@ -69,7 +69,7 @@ static const char *parse_options(const struct cmd *cmd, struct restore_options *
 }
 
 static int store(struct key_command *e, struct slice key, struct collection *c, const struct buf *string) {
-  if (c->deadline_ms && c->deadline_ms <= key_command_now_ms(e))
+  if (c->deadline_ms && c->deadline_ms <= key_command_expiry_ms(e))
     return c->exists ? key_expire_now(e, key.data, key.n, c->deadline_ms) : DW_OK;
   if (c->type != VALUE_BYTES) return key_save(e, c, DID_RESTORE);
   e->first_reserved = 0; /* the value replaces a counter, and is not a new version of it */

@@ -73,7 +73,7 @@ static int rewrite(struct key_command *e, const struct cmd *cmd, struct slice st
 
 /* Like rewrite, but deletes the key if the time has passed. */
 static int set_expiry(struct key_command *e, const struct cmd *cmd, struct slice stored, long long deadline_ms) {
-  if (deadline_ms <= (long long)key_command_now_ms(e))
+  if (deadline_ms <= (long long)key_command_expiry_ms(e))
     return key_expire_now(e, cmd->argv[1], cmd->argl[1], deadline_ms > 0 ? (uint64_t)deadline_ms : 0);
   return rewrite(e, cmd, stored, (uint64_t)deadline_ms);
 }

@@ -50,6 +50,7 @@ struct key_command {
   struct counter_deltas *sums;      /* in log order: what key_put_incremented has recorded */
   bool only_ttl;                    /* the next put changes only the expiry time */
   bool derives_number;              /* see EXT_DERIVED */
+  bool is_replay;                   /* the job is a step of a migration, so an error reply fails all of it */
   long long keys_walked;            /* how many keys the job's KEYS, SCAN, DBSIZE and RANDOMKEY have examined */
   struct waiter *waiter;            /* NULL: the command may not wait for keys (blocking/key_block.h) */
   bool has_blocked;                 /* it has asked that waiter to wait */
@@ -97,8 +98,9 @@ int key_settle(struct key_command *, const uint8_t *key, size_t klen);
 const struct overlay_entry *key_buffered_value(const struct key_command *, const uint8_t *key, size_t klen);
 bool key_may_use_feature(const struct key_command *, uint32_t feature); /* for a write: all nodes support it */
 int key_flush_database(struct key_command *, unsigned db);              /* deletes all keys of that database */
-uint64_t
-key_command_now_ms(const struct key_command *); /* the time that decides expiry; it does not advance during a job */
+uint64_t key_command_now_ms(const struct key_command *);                /* it does not advance during a job */
+/* Returns the time with which expiry times are compared. It is that time, except in a migration. */
+uint64_t key_command_expiry_ms(const struct key_command *);
 
 /* Call before appending a value of n bytes to the reply. If *fits is false, leave the value out and continue: the
  * command will run again with more memory. */

@@ -29,6 +29,7 @@
 #include "replication/server/resp/pubsub/recovery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/two_phase/two_phase_job.h"
+#include "wal/base/minmax.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
@@ -149,6 +150,10 @@ uint64_t key_command_now_ms(const struct key_command *e) {
   return e->log ? write_view_now_ms(e->log) : engine_point_now_ms(e->point);
 }
 
+uint64_t key_command_expiry_ms(const struct key_command *e) {
+  return e->is_replay ? 0 : key_command_now_ms(e);
+}
+
 /* A job that may write a key several times keeps its values in the overlay, and adds the last value of each key to the
  * batch when it ends. So does every job that runs at a point, because it cannot read from its batch. */
 static bool buffers_puts(const struct key_command *e) {
@@ -204,7 +209,7 @@ static int check_batch_size(const struct key_command *e) {
 
 /* `copy` means that the value does not outlive the command. A script's arguments never do. */
 static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
-  if (v->deadline_ms && deadline_passed(v->deadline_ms, key_command_now_ms(e)))
+  if (v->deadline_ms && deadline_passed(v->deadline_ms, key_command_expiry_ms(e)))
     return key_expire_now(e, v->key, v->klen, v->deadline_ms);
   int rc = batch_check_key(v->key, v->klen);
   if (rc) return rc;
@@ -458,6 +463,13 @@ int job_watched(struct job *j, struct write_view *v) {
   return rc;
 }
 
+static int replay_failed(const struct cmd *cmd, const uint8_t *error, size_t n) {
+  const size_t key = cmd->argc > 1;
+  return dw_fail(DW_UNSUPPORTED, "nothing was written: the command %.*s %.*s failed: %.*s", QUOTED_ARG(cmd, 0),
+                 (int)least(key * cmd->argl[key], (size_t)60), (const char *)cmd->argv[key],
+                 (int)least(n - 3, (size_t)140), (const char *)error + 1);
+}
+
 static int run_commands(struct job *j, struct key_command *e) {
   struct counter_deltas sums;
   sums.bytes = sums.n = 0; /* an initializer would also clear its large array */
@@ -477,8 +489,9 @@ static int run_commands(struct job *j, struct key_command *e) {
     const size_t before = e->reply->len;
     if (j->merged_bytes && !e->room) e->bytes_needed = 0; /* the limit on a reply applies to each merged command */
     rc = key_command ? key_command_run(key_command, e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
-    if (j->two_phase && rc == DW_OK && e->reply->len > before && e->reply->data[before] == '-')
-      rc = two_phase_command_failed(k, e->reply->data + before, e->reply->len - before);
+    if ((j->two_phase || e->is_replay) && rc == DW_OK && e->reply->len > before && e->reply->data[before] == '-')
+      rc = e->is_replay ? replay_failed(&cmd, e->reply->data + before, e->reply->len - before)
+                        : two_phase_command_failed(k, e->reply->data + before, e->reply->len - before);
     if (rc == DW_OK && !j->merged_bytes && e->reply->len > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }
