@@ -9,6 +9,8 @@
 #include "replication/cli/cli.h"
 #include "replication/cli/export/diff_source.h"
 #include "replication/cli/load/load_progress.h"
+#include "replication/cli/redis/redis_diff.h"
+#include "replication/cli/redis/redis_server.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"
@@ -60,38 +62,50 @@ static int advance(struct listing *l) {
   return rc ? rc : diff_source_digest(l->source, &l->request);
 }
 
-static void print_key(struct diff *d, const char *what, struct slice key) {
-  load_progress_clear(&d->progress);
-  printf("%-9s ", what);
-  cli_print_database(database_ns(d->db));
-  cli_print_bytes(key.data, key.n, true);
-  putchar('\n');
+static int check_output(void) {
+  return ferror(stdout) ? dw_fail_errno(errno, "cannot write to standard output") : DW_OK;
 }
 
-static void compare_key(struct diff *d, const struct listing l[2]) {
-  static const struct {
-    unsigned field;
+static void show_progress(struct diff *d) {
+  load_progress_count(&d->progress, d->equal + d->different + d->only[A] + d->only[B], "keys compared");
+}
+
+static int report_key(void *arg, unsigned db, struct slice key, enum key_outcome outcome) {
+  struct diff *d = arg;
+  const struct {
+    uint64_t *count;
     const char *name;
-  } parts[] = {{DIGEST_KEY_TYPE, "type"}, {DIGEST_KEY_HASH, "value"}, {DIGEST_KEY_EXPIRY, "expiry"}};
-  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
-    if (slice_equal(field(&l[A], parts[i].field), field(&l[B], parts[i].field))) continue;
-    print_key(d, parts[i].name, field(&l[A], DIGEST_KEY));
-    d->different++;
-    return;
-  }
-  d->equal++;
+  } kinds[] = {[KEY_EQUAL] = {&d->equal, NULL},
+               [KEY_TYPE_DIFFERS] = {&d->different, "type"},
+               [KEY_VALUE_DIFFERS] = {&d->different, "value"},
+               [KEY_EXPIRY_DIFFERS] = {&d->different, "expiry"},
+               [KEY_ONLY_IN_A] = {&d->only[A], "only in A"},
+               [KEY_ONLY_IN_B] = {&d->only[B], "only in B"},
+               [KEY_EXPIRED] = {&d->expired, NULL}};
+  ++*kinds[outcome].count;
+  show_progress(d);
+  if (!kinds[outcome].name) return DW_OK;
+  load_progress_clear(&d->progress);
+  printf("%-9s ", kinds[outcome].name);
+  cli_print_database(database_ns(db));
+  cli_print_bytes(key.data, key.n, true);
+  putchar('\n');
+  return check_output();
+}
+
+static enum key_outcome compare_key(const struct listing l[2]) {
+  if (!slice_equal(field(&l[A], DIGEST_KEY_TYPE), field(&l[B], DIGEST_KEY_TYPE))) return KEY_TYPE_DIFFERS;
+  if (!slice_equal(field(&l[A], DIGEST_KEY_HASH), field(&l[B], DIGEST_KEY_HASH))) return KEY_VALUE_DIFFERS;
+  return slice_equal(field(&l[A], DIGEST_KEY_EXPIRY), field(&l[B], DIGEST_KEY_EXPIRY)) ? KEY_EQUAL : KEY_EXPIRY_DIFFERS;
 }
 
 /* The sides are read at different times, and their clocks may differ. So a key is not missing from the other side if it
  * would have expired there. */
 static int pass_unmatched_key(struct diff *d, struct listing l[2], int side) {
-  if (!deadline_passed(diff_source_expiry(l[side].source, l[side].index), d->side[!side].now_ms)) {
-    print_key(d, side == A ? "only in A" : "only in B", field(&l[side], DIGEST_KEY));
-    d->only[side]++;
-  } else {
-    d->expired++;
-  }
-  return advance(&l[side]);
+  const bool expired = deadline_passed(diff_source_expiry(l[side].source, l[side].index), d->side[!side].now_ms);
+  const enum key_outcome only = side == A ? KEY_ONLY_IN_A : KEY_ONLY_IN_B;
+  const int rc = report_key(d, d->db, field(&l[side], DIGEST_KEY), expired ? KEY_EXPIRED : only);
+  return rc ? rc : advance(&l[side]);
 }
 
 static int compare_next(struct diff *d, struct listing l[2]) {
@@ -101,13 +115,9 @@ static int compare_next(struct diff *d, struct listing l[2]) {
     order = key_cmp(a.data, a.n, b.data, b.n);
   }
   if (order) return pass_unmatched_key(d, l, order < 0 ? A : B);
-  compare_key(d, l);
-  const int rc = advance(&l[A]);
+  int rc = report_key(d, d->db, field(&l[A], DIGEST_KEY), compare_key(l));
+  if (rc == DW_OK) rc = advance(&l[A]);
   return rc ? rc : advance(&l[B]);
-}
-
-static int check_output(void) {
-  return ferror(stdout) ? dw_fail_errno(errno, "cannot write to standard output") : DW_OK;
 }
 
 static int compare_keys(struct diff *d, struct slice from, struct slice to) {
@@ -115,8 +125,7 @@ static int compare_keys(struct diff *d, struct slice from, struct slice to) {
   struct listing l[2] = {{.source = &d->side[A], .request = request}, {.source = &d->side[B], .request = request}};
   int rc = diff_source_digest(&d->side[A], &request);
   if (rc == DW_OK) rc = diff_source_digest(&d->side[B], &request);
-  while (rc == DW_OK && !(at_end(&l[A]) && at_end(&l[B])))
-    if ((rc = compare_next(d, l)) == DW_OK) rc = check_output();
+  while (rc == DW_OK && !(at_end(&l[A]) && at_end(&l[B]))) rc = compare_next(d, l);
   buf_free(&l[A].from);
   buf_free(&l[B].from);
   return rc;
@@ -160,7 +169,7 @@ static int compare_parts(struct diff *d, struct slice from, struct slice to, uin
     else
       rc = (b_keys && a->keys > 1 ? refine : compare_keys)(d, request.from, request.to);
     if (rc == DW_OK) rc = set_key(&start, request.to);
-    load_progress_count(&d->progress, d->equal + d->different + d->only[A] + d->only[B], "keys compared");
+    show_progress(d);
   }
   buf_free(&start);
   buf_free(&end);
@@ -179,8 +188,7 @@ static int compare_databases(struct diff *d, const char *prefix) {
   for (d->db = 0; rc == DW_OK && d->db < DATABASES; d->db++)
     rc = compare_parts(d, from, buf_slice(&to), DIGEST_MAX_KEYS, compare_small_ranges);
   buf_free(&to);
-  fflush(stdout);
-  return rc ? rc : check_output();
+  return rc;
 }
 
 /* ---- the command ----------------------------------------------------------------------------------- */
@@ -202,6 +210,12 @@ static struct {
   bool strong;
 } flag;
 
+static int compare_nodes(struct diff *d, const char *const sides[2], unsigned timeout_ms) {
+  int rc = diff_source_open(&d->side[A], sides[A], flag.strong, timeout_ms);
+  if (rc == DW_OK) rc = diff_source_open(&d->side[B], sides[B], flag.strong, timeout_ms);
+  return rc ? rc : compare_databases(d, flag.prefix);
+}
+
 static int run(struct cli_call *c) {
   uint64_t timeout_ms = DEFAULT_TIMEOUT_MS;
   if (flag.timeout && (!parse_duration_ms(flag.timeout, &timeout_ms) || !timeout_ms || timeout_ms > INT32_MAX))
@@ -209,10 +223,12 @@ static int run(struct cli_call *c) {
                     flag.timeout);
   cli_doubt("diff", "--timeout", flag.timeout, DEFAULT_TIMEOUT_MS);
   struct diff d = {0};
-  int rc = diff_source_open(&d.side[A], c->word[A], flag.strong, (unsigned)timeout_ms);
-  if (rc == DW_OK) rc = diff_source_open(&d.side[B], c->word[B], flag.strong, (unsigned)timeout_ms);
   load_progress_init(&d.progress);
-  if (rc == DW_OK) rc = compare_databases(&d, flag.prefix);
+  int rc = redis_diff_applies(c->word[A]) || redis_diff_applies(c->word[B])
+               ? redis_diff(c->word, flag.prefix, flag.strong, (unsigned)timeout_ms, report_key, &d)
+               : compare_nodes(&d, c->word, (unsigned)timeout_ms);
+  fflush(stdout);
+  if (rc == DW_OK) rc = check_output();
   load_progress_clear(&d.progress);
   const int code = rc ? cli_fail("diff", DIFF_FAILED, "%s", dw_last_error()) : summarize(&d);
   clearerr(stdout); /* the failure has been reported */
@@ -227,8 +243,11 @@ cli_table cli_diff = {
    "Compares the keys of A and B by hashes of key ranges, and lists those that differ in type, value or expiry time. "
    "No values are transferred. A and B are --resp ports of nodes, in one cluster or in two, or data directories. A key "
    "that changes during the comparison may be listed.\n"
+   "A or B can also be a Redis or Valkey server, as redis://HOST:PORT. Both sides must then be running, and send all "
+   "their values.\n"
    "The exit code is 0 if the data is equal, 1 if it differs, and 2 after an error. See docs/guides/export-import.md.",
    FLAGS(OPTION_OR("--prefix", "PREFIX", flag.prefix, "", "only compare the keys that begin with this"),
          SWITCH("--strong", flag.strong, "make a follower catch up with its primary before it answers"),
-         OPTION("--timeout", "TIME", flag.timeout, "give up if a node sends no reply for this long [10m]"))},
+         OPTION("--timeout", "TIME", flag.timeout, "give up if a node sends no reply for this long [10m]"),
+         REDIS_FLAGS)},
   {0}};

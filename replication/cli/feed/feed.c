@@ -1,5 +1,5 @@
-/* `dabbawal feed` prints the change feed as JSON Lines. If a node fails, it continues on the next one from the last
- * position that it has printed. */
+/* `dabbawal feed` prints the change feed as JSON Lines, or applies it to Redis. If a node fails, it continues on the
+ * next one from the last position that it has printed or applied. */
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
@@ -10,6 +10,7 @@
 #include "replication/cli/feed/earlier_output.h"
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/interrupt.h"
+#include "replication/cli/redis/redis_output.h"
 #include "replication/server/config/config.h"
 #include "replication/util/values.h"
 #include "wal/base/minmax.h"
@@ -29,6 +30,8 @@ struct session {
   dw_feed_options options; /* where to begin, until there is a position */
   const char *consumer;    /* to acknowledge, or NULL */
   bool no_follow;
+  struct redis_output *redis; /* it gets the changes instead of standard output; may be NULL */
+  const dw_position *from;    /* --from, or NULL */
 
   struct buf lines; /* not written yet */
   bool has_position;
@@ -51,8 +54,18 @@ static int fatal(struct session *s, int rc) {
   return rc;
 }
 
+/* The position is always the one that Redis has, so the feed is opened there after a failure of either side. */
+static int after_redis(struct session *s, int rc) {
+  if (rc) return rc == DW_IO ? rc : fatal(s, rc);
+  s->unacknowledged |= s->redis->has_position && s->redis->position.lsn != s->position.lsn;
+  s->has_position = s->redis->has_position;
+  s->position = s->redis->position;
+  return DW_OK;
+}
+
 /* A signal does not end the write, so that the last line is complete. */
 static int write_lines(struct session *s) {
+  if (s->redis) return after_redis(s, redis_output_flush(s->redis));
   for (size_t done = 0; done < s->lines.len;) {
     const ssize_t n = write(STDOUT_FILENO, s->lines.data + done, s->lines.len - done);
     if (n < 0 && errno != EINTR) return fatal(s, dw_fail_errno(errno, "cannot write to standard output"));
@@ -82,7 +95,8 @@ static int acknowledge(struct session *s) {
 /* Reading continues while the cluster has no primary to acknowledge to. */
 static int between_replies(struct session *s) {
   int rc = write_lines(s);
-  if (rc == DW_OK && monotonic_ms() >= s->next_ack_ms) {
+  if (rc) return rc;
+  if (monotonic_ms() >= s->next_ack_ms) {
     rc = acknowledge(s);
     if (rc && !s->fatal && !s->ack_failing) cli_fail("feed", 0, "%s; will try again", dw_last_error());
     s->ack_failing = rc != DW_OK;
@@ -112,6 +126,12 @@ static int report_dropped(struct session *s, const struct feed_client *client) {
   const struct dw_message why = dw_error_keep();
   char line[200 + DW_POSITION_BYTES], resume[DW_POSITION_BYTES];
   dw_dropped d;
+  if (s->redis)
+    return fatal(
+        s,
+        dw_fail(
+            DW_DIVERGED,
+            "a failover has dropped commits that Redis has; run FLUSHALL on Redis, and start again with --snapshot"));
   if (feed_client_dropped(client, &d)) return fatal(s, DW_DIVERGED);
   dw_position_format(&d.resume, resume);
   const int n = snprintf(line, sizeof line,
@@ -148,6 +168,7 @@ static void warn_of_notice(const struct session *s, const dw_change *change) {
 
 static int take_change(struct session *s, const dw_change *change) {
   warn_of_notice(s, change);
+  if (s->redis) return fatal(s, redis_output_add(s->redis, change));
   if (change->kind == DW_CHANGE_SNAPSHOT_BEGIN) s->has_earlier_run = false;
   const int rc = fatal(s, change_json(&s->lines, change));
   if (rc || !change->position) return rc;
@@ -171,7 +192,7 @@ static int read_changes(struct session *s, struct feed_client *client) {
     const bool done = s->no_follow && (rc == DW_TIMEOUT || (snapshot_ends && !s->consumer));
     if (rc == DW_DIVERGED) return report_dropped(s, client);
     if (rc == DW_OK && (rc = take_change(s, change)) == DW_OK && !done && feed_client_has_more(client)) continue;
-    if (rc && rc != DW_TIMEOUT) return write_lines(s) ? DW_IO : rc;
+    if (rc && rc != DW_TIMEOUT) return !s->redis && write_lines(s) ? DW_IO : rc;
     const bool idle = rc == DW_TIMEOUT;
     s->advanced |= idle;
     if (idle) s->read_ms = HUNG_MS;
@@ -205,7 +226,9 @@ static int check_earlier_run(struct session *s, const struct feed_client *client
 static int read_node(struct session *s) {
   struct feed_client *client = NULL;
   s->advanced = false;
-  int rc = feed_client_open(s->nodes.at[s->node], NULL, &client);
+  int rc =
+      s->redis ? after_redis(s, redis_output_connect(s->redis, s->from, s->options.flags & DW_FEED_SNAPSHOT)) : DW_OK;
+  if (rc == DW_OK) rc = feed_client_open(s->nodes.at[s->node], NULL, &client);
   if (rc == DW_OK) rc = open_feed(s, client);
   if (rc == DW_OK) {
     s->opened = true;
@@ -245,7 +268,7 @@ static int read_cluster(struct session *s) {
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
 static struct {
-  const char *from, *consumer, *prefix, *db;
+  const char *from, *consumer, *prefix, *db, *to;
   bool snapshot, no_follow;
 } flag;
 
@@ -261,17 +284,22 @@ static bool parse_arguments(const char *node, struct session *s) {
   if (flag.prefix) s->options.prefix = (dw_bytes){flag.prefix, strlen(flag.prefix)};
   /* The reader may continue later, so even with --no-follow it needs the expired keys that SNAPSHOT-ONLY omits. */
   if (flag.snapshot) s->options.flags = DW_FEED_SNAPSHOT;
-  if (!flag.snapshot) s->options.consumer = s->consumer;
-  s->has_earlier_run = s->consumer && !flag.snapshot && !flag.from;
+  if (!flag.snapshot && !flag.to) s->options.consumer = s->consumer;
+  s->has_earlier_run = s->options.consumer && !flag.from;
+  if (flag.to && redis_server_init(&s->redis->server, flag.to)) return cli_wrong("feed", "--to: %s", dw_last_error());
   return feed_nodes_init(&s->nodes, node) == DW_OK || cli_wrong("feed", "%s", dw_last_error());
 }
 
 static int run(struct cli_call *c) {
-  struct session s = {.consumer = flag.consumer, .no_follow = flag.no_follow, .read_ms = HUNG_MS};
-  if (!parse_arguments(c->word[0], &s)) return EXIT_CONFIG;
+  struct redis_output redis = {0};
+  struct session s = {
+      .consumer = flag.consumer, .no_follow = flag.no_follow, .redis = flag.to ? &redis : NULL, .read_ms = HUNG_MS};
+  if (!parse_arguments(c->word[0], &s)) return redis_output_free(&redis), EXIT_CONFIG;
+  const dw_position from = s.position;
+  s.from = flag.from ? &from : NULL;
   (void)interrupt_install();
   s.nodes.write_ms = HUNG_MS; /* an acknowledgement can be repeated */
-  int rc = cut_line_remove(STDOUT_FILENO) ? DW_OK : buf_append(&s.lines, "\n", 1);
+  int rc = s.redis || cut_line_remove(STDOUT_FILENO) ? DW_OK : buf_append(&s.lines, "\n", 1);
   if (s.has_earlier_run) s.earlier = earlier_output_position(STDOUT_FILENO);
   if (rc == DW_OK) rc = read_cluster(&s);
   if (rc == DW_OK) rc = acknowledge_at_end(&s);
@@ -280,6 +308,7 @@ static int run(struct cli_call *c) {
   const int code = rc ? cli_fail("feed", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
   feed_nodes_free(&s.nodes);
   buf_free(&s.lines);
+  redis_output_free(&redis);
   return code;
 }
 
@@ -289,7 +318,9 @@ cli_table cli_feed = {
    "Prints the change feed, by default from now on, until it is interrupted. NODE is the --resp port or data directory "
    "of any node. If the node fails, the command continues on another one, which it may have learned from NODE; the "
    "changes after the last printed position are then printed again. If a failover has dropped commits that were "
-   "printed, it prints which, and exits with 1. See docs/guides/change-feed.md.",
+   "printed, it prints which, and exits with 1. See docs/guides/change-feed.md.\n"
+   "With --to, it applies each commit to a Redis server instead, exactly once. Redis stores the position, so --from or "
+   "--snapshot matters only for the first run. See docs/guides/from-redis.md.",
    FLAGS(OPTION("--from", "POSITION", flag.from,
                 "start after this position from an earlier line; 0 is the beginning of the log"),
          SWITCH("--snapshot", flag.snapshot, "start with all current data"),
@@ -297,5 +328,7 @@ cli_table cli_feed = {
                 "at its position unless --from or --snapshot is given"),
          OPTION("--prefix", "PREFIX", flag.prefix, "only print the keys that begin with this"),
          OPTION("--db", "N", flag.db, "only print this database"),
-         SWITCH("--no-follow", flag.no_follow, "exit after the snapshot, or when there are no more changes"))},
+         SWITCH("--no-follow", flag.no_follow, "exit after the snapshot, or when there are no more changes"),
+         OPTION("--to", "URL", flag.to, "keep the Redis server at redis://HOST:PORT up to date, instead of printing"),
+         REDIS_FLAGS)},
   {0}};

@@ -32,6 +32,9 @@ struct load_sink {
   void (*odd)(void *arg, uint64_t line, const char *what);
   /* resp: data that cannot be stored, and is skipped. kind: "module value", for example. */
   void (*unsupported)(void *arg, const char *kind, const char *what);
+  /* resp; may be NULL. Follows each command of the input that does not leave a transaction open. `offset` is the number
+   * of bytes of the input up to there. */
+  int (*boundary)(void *arg, uint64_t offset);
   void *arg;
 };
 
@@ -69,6 +72,7 @@ struct load_parser {
   unsigned database;     /* as of the command at hand */
   unsigned before;       /* and as of the last MULTI */
   bool aof;              /* it is Redis's append-only file: seen by its beginning, or set by the caller */
+  bool keeps_deadlines;  /* set by the caller if the node does not expire keys during the load */
   bool postponed;        /* a deadline was: load_ttl.h */
   struct buf keys;       /* the keys of the command that is being passed to the sink (load_command.h) */
   struct buf multi_keys; /* the keys of the open transaction */

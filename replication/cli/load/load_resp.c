@@ -53,7 +53,7 @@ void load_omit(struct load_parser *p, struct slice key, const char *what) {
 }
 
 uint64_t load_postpone(struct load_parser *p, uint64_t ms) {
-  if (!(p->aof || p->rdb.of_aof) || ms >= POSTPONED_BELOW_MS) return ms;
+  if (!(p->aof || p->rdb.of_aof) || p->keeps_deadlines || ms >= POSTPONED_BELOW_MS) return ms;
   p->postponed = true;
   return ms + POSTPONED_MS;
 }
@@ -227,6 +227,7 @@ int load_resp_feed(struct load_parser *p, const uint8_t *data, size_t n) {
     rc = feed_command(p, at, &used);
     if (!used) break;
     at += used;
+    if (rc == DW_OK && p->sink.boundary && !p->multi) rc = p->sink.boundary(p->sink.arg, p->offset + at);
   }
   if (at) buf_consume(&p->pending, at);
   p->offset += at;

@@ -28,6 +28,8 @@
 #include "replication/cli/load/load_parse.h"
 #include "replication/cli/load/load_progress.h"
 #include "replication/cli/load/load_ttl.h"
+#include "replication/cli/migrate/live_load.h"
+#include "replication/cli/redis/redis_server.h"
 #include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -465,11 +467,25 @@ static int load(struct load *l, const char *address) {
 
 static struct {
   const char *pipeline, *mode, *timeout;
-  bool follow, allow_empty;
+  bool follow, allow_empty, reload;
   struct load_flag_texts input;
 } flag;
 
+static bool is_for_redis(const char *option) {
+  return strncmp(option, "--redis-", 8) == 0 || strcmp(option, "--reload") == 0;
+}
+
+static bool options_fit_source(const struct cli_call *c, bool from_redis) {
+  for (const struct cli_flag *f = c->command->flags; f->name; f++)
+    if ((f->given ? *f->given : *f->value != NULL) && f->given != &flag.follow && is_for_redis(f->name) != from_redis)
+      return cli_wrong("load", "%s is %s for a load from redis://", f->name, from_redis ? "not" : "only");
+  return true;
+}
+
 static int run_load(struct cli_call *c) {
+  const bool from_redis = c->count == 2 && redis_is_url(c->word[1]);
+  c->valid &= options_fit_source(c, from_redis);
+  if (from_redis) return c->valid ? live_load(c->word[0], c->word[1], flag.follow, flag.reload) : EXIT_CONFIG;
   struct load l = {.window = WINDOW, .timeout_ms = TIMEOUT_MS, .mode = flag.mode, .follow = flag.follow};
   l.allow_empty = flag.allow_empty;
   l.name = c->count == 2 ? c->word[1] : "";
@@ -485,7 +501,7 @@ static int run_load(struct cli_call *c) {
 
 /* clang-format off */
 cli_table cli_load = {
-  {"load", NULL, "HOST:PORT FILE|DIR|-", 2, 2, run_load, CLI_ACTS | CLI_DIALS | CLI_LISTS_MISTAKES,
+  {"load", NULL, "HOST:PORT FILE|DIR|-\nNODE[,NODE...] redis://HOST:PORT", 2, 2, run_load, CLI_ACTS | CLI_DIALS | CLI_LISTS_MISTAKES,
    "import records from a file or from Redis data",
    "Imports records through the --resp port of a primary. Malformed and rejected records are reported, counted and "
    "skipped; if there were any, the exit code is 1. Ctrl-C stops the import and reports its progress.\n"
@@ -501,7 +517,10 @@ cli_table cli_load = {
    "The resp format is either Redis commands, as for redis-cli --pipe, or data saved by Redis: dump.rdb, an "
    "append-only file, or an appendonlydir given as DIR.\n"
    "Compression (gzip, xz or zstd), UTF-16, byte-order marks and CR LF line endings are detected and converted "
-   "automatically. Use - to read standard input; records are sent as they arrive.",
+   "automatically. Use - to read standard input; records are sent as they arrive.\n"
+   "With redis:// or rediss://, it copies a running Redis or Valkey server into an empty cluster, which refuses other "
+   "writes meanwhile. With --follow, it then follows the server's writes until `dabbawal cutover`, and continues after "
+   "a restart or a failover. See docs/guides/from-redis.md.",
    FLAGS(OPTION("--format", "csv|jsonl|tsv|resp|deb822", flag.input.format,
                 "input format; by default detected from the file name and the first lines"),
          OPTION("--key", "COLUMN,...", flag.input.key, "CSV column (name or number) or JSON member that holds the key; "
@@ -529,5 +548,7 @@ cli_table cli_load = {
          OPTION("--mode", "MODE", flag.mode, "acknowledgement mode for the writes, as for DW.MODE: for example "
                 "'async', 'semisync 1' or 'sync 2 applied'"),
          OPTION("--timeout", "TIME", flag.timeout, "give up if the node sends no reply for this long [60s]"),
-         SWITCH("--follow", flag.follow, "keep importing new writes from the Redis appendonlydir DIR until Ctrl-C"))},
+         SWITCH("--follow", flag.follow, "keep importing new writes from Redis, or from its appendonlydir DIR until Ctrl-C"),
+         SWITCH("--reload", flag.reload, "discard what the current migration has loaded, and copy Redis again"),
+         REDIS_FLAGS)},
   {0}};

@@ -58,17 +58,19 @@ static int on_item(void *arg, const struct rdb_item *item) {
   }
 }
 
-int rdb_read_payload(struct slice payload, struct collection *c, struct buf *string) {
+int rdb_payload_items(struct slice payload, rdb_item_fn sink, void *arg) {
   enum { FIRST_OPCODE = 240 };
   if (payload.n <= RDB_FOOTER_BYTES || payload.data[0] >= FIRST_OPCODE) return rdb_damaged("the payload has no value");
   struct slice in = {payload.data + 1, payload.n - 1 - RDB_FOOTER_BYTES};
-  struct rdb_value reader = {.sink = on_item,
-                             .arg = &(struct target){c, string},
-                             .valkey = version_of(payload) == VALKEY_VERSION,
-                             .max_bytes = DW_MAX_BATCH_BYTES};
+  struct rdb_value reader = {
+      .sink = sink, .arg = arg, .valkey = version_of(payload) == VALKEY_VERSION, .max_bytes = DW_MAX_BATCH_BYTES};
   int rc = rdb_value_begin(&reader, payload.data[0]);
   if (rc) return reader.refused ? rc : DW_CORRUPT;
   rc = rdb_value_feed(&reader, &in);
   rdb_value_free(&reader);
   return rc == RDB_MORE || (rc == DW_OK && in.n) ? rdb_damaged("the payload has the wrong length") : rc;
+}
+
+int rdb_read_payload(struct slice payload, struct collection *c, struct buf *string) {
+  return rdb_payload_items(payload, on_item, &(struct target){c, string});
 }

@@ -1,9 +1,13 @@
 #include "replication/server/resp/client/call.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/server/resp/protocol/codec.h"
 #include "replication/util/error_reply.h"
+#include "replication/util/text.h"
+#include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
@@ -15,8 +19,9 @@ struct resp_client {
   struct resp_reader reader;
   resp_reply_fn reply;
   void *arg;
-  bool answered; /* once at least */
-  bool bulk;     /* the next reply is that of DW.BULK, and is not for the caller */
+  size_t read_at; /* for resp_client_read: the bytes of the input that it has used */
+  bool answered;  /* once at least */
+  bool bulk;      /* the next reply is that of DW.BULK, and is not for the caller */
 };
 
 int resp_client_queue(struct resp_client *c, const void *p, size_t n) {
@@ -77,6 +82,53 @@ int resp_client_pump(struct resp_client *c) {
 
 void resp_client_patience(struct resp_client *c, unsigned timeout_ms) {
   c->timeout_ms = timeout_ms;
+}
+
+/* ---- replies on demand ------------------------------------------------------------------------------- */
+
+struct connection *resp_client_connection(struct resp_client *c) {
+  buf_consume(&c->dial.io.in, c->read_at);
+  c->read_at = 0;
+  return &c->dial.io;
+}
+
+int resp_client_read(struct resp_client *c, const struct resp_reader **reply) {
+  struct buf *in = &c->dial.io.in;
+  int rc = DW_OK;
+  *reply = &c->reader;
+  for (bool complete = false; rc == DW_OK && !complete;) {
+    size_t used = 0;
+    if (c->read_at == in->len) {
+      in->len = c->read_at = 0;
+      rc = dial_move(&c->dial, c->timeout_ms);
+    } else if ((rc = resp_reader_feed(&c->reader, in->data + c->read_at, in->len - c->read_at, &used, &complete))) {
+      dw_fail_prefix(rc, "%s", c->dial.io.name);
+    }
+    c->read_at += used;
+  }
+  if (rc || c->reader.kind != '-') return rc;
+  const struct buf *text = &c->reader.text;
+  char error[240];
+  snprintf(error, sizeof error, "%.*s", (int)least(text->len, sizeof error), text->len ? (const char *)text->data : "");
+  text_printable(error);
+  rc = dw_fail(error_reply_parse(text->data, text->len).rc, "%s: %s", c->dial.io.name, error);
+  return error_reply_attach(rc, text->data, text->len);
+}
+
+int resp_client_send(struct resp_client *c, const char *const *words) {
+  size_t count = 0;
+  while (words[count]) count++;
+  int rc = resp_array(&c->dial.io.out, count);
+  for (size_t i = 0; rc == DW_OK && i < count; i++) rc = resp_bulk_str(&c->dial.io.out, words[i]);
+  return rc;
+}
+
+int resp_client_ask(struct resp_client *c, const char *const *words, dw_bytes *text) {
+  const struct resp_reader *reply;
+  int rc = resp_client_send(c, words);
+  if (rc == DW_OK) rc = resp_client_read(c, &reply);
+  if (rc == DW_OK && text) *text = (dw_bytes){reply->text.data, reply->text.len};
+  return rc;
 }
 
 /* ---- one command, and its answer --------------------------------------------------------------------- */
@@ -159,17 +211,24 @@ static int client_open(const char *address, const struct dial_access *access, un
   return rc;
 }
 
+int resp_client_open_as(const char *address, const struct dial_access *access, unsigned timeout_ms,
+                        struct resp_client **out) {
+  uint64_t began_ms;
+  const int rc = client_open(address, access, timeout_ms, &began_ms, out);
+  if (rc) return rc;
+  (*out)->timeout_ms = timeout_ms;
+  (*out)->reader.text_max = SIZE_MAX;
+  (*out)->dial.io.in.len = 0;
+  return DW_OK;
+}
+
 int resp_client_open(const char *address, unsigned timeout_ms, size_t text_max, resp_reply_fn reply, void *arg,
                      struct resp_client **out) {
-  struct resp_client *c = NULL;
-  uint64_t began_ms;
-  int rc = client_open(address, NULL, timeout_ms, &began_ms, &c);
+  const int rc = resp_client_open_as(address, NULL, timeout_ms, out);
   if (rc) return rc;
-  c->timeout_ms = timeout_ms;
-  c->reader.text_max = text_max;
-  c->reply = reply;
-  c->arg = arg;
-  *out = c;
+  (*out)->reader.text_max = text_max;
+  (*out)->reply = reply;
+  (*out)->arg = arg;
   return DW_OK;
 }
 

@@ -31,6 +31,17 @@ int resp_client_pump(struct resp_client *);
 int resp_client_pump_or(struct resp_client *, const int fds[2], bool idle, bool *ready);
 void resp_client_patience(struct resp_client *, unsigned timeout_ms); /* from now on */
 
+/* Opens a client without a callback, whose replies are taken one at a time by the functions below. A NULL access means
+ * the default. */
+int resp_client_open_as(const char *address, const struct dial_access *, unsigned timeout_ms, struct resp_client **);
+/* Sends and receives until the next reply is complete. It is valid until the next call. An error reply gives its result
+ * code and reason (error_reply.h). Also has the errors of resp_client_pump. */
+int resp_client_read(struct resp_client *, const struct resp_reader **);
+int resp_client_send(struct resp_client *, const char *const *words); /* queues a command; `words` ends with NULL */
+int resp_client_ask(struct resp_client *, const char *const *words, dw_bytes *text); /* both; `text` may be NULL */
+/* For a protocol that follows the replies. The connection's input begins after the last reply that was read. */
+struct connection *resp_client_connection(struct resp_client *);
+
 /* One command of words, one reply, on a connection of its own: for status and checksum. timeout_ms: to connect, and for
  * the whole answer from the call on. What was sent may be carried out all the same after DW_TIMEOUT. The reply's kind and
  * text; text is the caller's to free. An error reply is DW_INVALID with its text as the message; `text` also holds it,

@@ -31,8 +31,7 @@ const char *dial_advice(const struct dial *d, enum error_reason refusal) {
 
 /* ---- bytes ----------------------------------------------------------------------------------------- */
 
-/* Waits once, then receives and sends without blocking. */
-static int move(struct dial *d, unsigned timeout_ms) {
+int dial_move(struct dial *d, unsigned timeout_ms) {
   struct connection_events events;
   const int rc = connection_wait(&d->io, true, (const int[]){-1, -1}, (int)timeout_ms, &events);
   if (events.timed_out)
@@ -43,7 +42,7 @@ static int move(struct dial *d, unsigned timeout_ms) {
 int dial_exchange(struct dial *d, const void *bytes, size_t n, struct buf *into, unsigned timeout_ms) {
   struct buf *in = &d->io.in;
   int rc = n ? buf_append(&d->io.out, bytes, n) : DW_OK;
-  while (rc == DW_OK && (d->io.out.len || !in->len)) rc = move(d, timeout_ms);
+  while (rc == DW_OK && (d->io.out.len || !in->len)) rc = dial_move(d, timeout_ms);
   const int appended = in->len ? buf_append(into, in->data, in->len) : DW_OK;
   in->len = 0;
   return appended ? appended : rc;
@@ -62,7 +61,7 @@ static int handshake(struct dial *d, unsigned timeout_ms) {
   const uint64_t until_ms = monotonic_ms() + timeout_ms;
   int rc = connection_start_tls(&d->io, d->access.tls, d->io.name);
   for (uint64_t now; rc == DW_OK && !tls_ready(d->io.tls);)
-    rc = (now = monotonic_ms()) < until_ms ? move(d, (unsigned)(until_ms - now)) : DW_TIMEOUT;
+    rc = (now = monotonic_ms()) < until_ms ? dial_move(d, (unsigned)(until_ms - now)) : DW_TIMEOUT;
   if (rc == DW_TIMEOUT)
     return dw_fail(rc, "%s did not complete the TLS handshake within %.1f s", d->io.name, timeout_ms / 1000.0);
   if (rc == DW_CLOSED)

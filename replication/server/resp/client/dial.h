@@ -30,6 +30,8 @@ bool dial_is_local(const char *address); /* true if it contains '/': a data dire
 int dial_open(struct dial *, const char *address, const struct dial_access *, unsigned timeout_ms);
 void dial_close(struct dial *);
 
+/* Waits once, and then receives and sends without blocking. Has the errors of connection_wait, and DW_TIMEOUT. */
+int dial_move(struct dial *, unsigned timeout_ms);
 /* Sends all n bytes and waits until some bytes have been appended to `into`. Returns DW_TIMEOUT after timeout_ms
  * without progress. */
 int dial_exchange(struct dial *, const void *, size_t n, struct buf *into, unsigned timeout_ms);

@@ -1,0 +1,50 @@
+/* See migration_target.h. */
+#include "replication/cli/migrate/migration_target.h"
+
+#include "replication/cli/request.h"
+
+#define TIMEOUT_MS 10000u /* of silence, after which the primary is searched for again */
+
+void target_disconnect(struct migration_target *t) {
+  resp_client_close(t->primary);
+  t->primary = NULL;
+}
+
+static int connect_to_primary(struct migration_target *t) {
+  int rc = feed_nodes_discover(&t->nodes, t->nodes.primary_index + (t->nodes.count > t->nodes.named));
+  feed_nodes_free(&t->nodes);
+  if (rc == DW_OK) rc = resp_client_open_as(t->nodes.at[t->nodes.primary_index], NULL, TIMEOUT_MS, &t->primary);
+  return rc ? rc : resp_client_ask(t->primary, WORDS("DW.BULK"), NULL);
+}
+
+int target_read_state(struct migration_target *t, struct migration_state *state) {
+  dw_bytes text;
+  int rc = t->primary ? DW_OK : connect_to_primary(t);
+  if (rc == DW_OK) rc = resp_client_ask(t->primary, WORDS("DW.MIGRATION", "STATE"), &text);
+  if (rc && dw_error_reason() == REASON_UNKNOWN_COMMAND)
+    return dw_fail(DW_UNSUPPORTED, "%s cannot take part in a migration; name a node of a current dabbawal release",
+                   t->nodes.at[t->nodes.primary_index]);
+  return rc ? rc : migration_state_parse(text, state);
+}
+
+static int change(struct migration_target *t, const char *how, const struct migration_state *from,
+                  const struct migration_state *to) {
+  const struct state_text expected = migration_state_format(from), next = migration_state_format(to);
+  return resp_client_ask(t->primary, WORDS("DW.MIGRATION", how, expected.text, next.text), NULL);
+}
+
+int target_begin(struct migration_target *t, const struct migration_state *last, struct migration_state *begun) {
+  *begun = (struct migration_state){.phase = PHASE_SNAPSHOT, .run_id = "-", .replication_id = "-"};
+  return change(t, "BEGIN", last, begun);
+}
+
+int target_end(struct migration_target *t, const struct migration_state *state) {
+  struct migration_state ended = *state;
+  ended.phase = PHASE_ENDED;
+  return change(t, "END", state, &ended);
+}
+
+bool target_may_recover(int rc) {
+  return dw_error_reason() == REASON_TEMPORARY || rc == DW_IO || rc == DW_CLOSED || rc == DW_TIMEOUT ||
+         rc == DW_READ_ONLY || rc == DW_FENCED || rc == DW_CONFLICT;
+}
