@@ -23,6 +23,7 @@
 #include "replication/server/daemon.h"
 #include "replication/server/process/allocator.h"
 #include "replication/server/process/build_info.h"
+#include "replication/server/process/init_process.h"
 #include "replication/server/process/stop_watchdog.h"
 #include "replication/server/role_hook.h"
 #include "replication/server/systemd_notify.h"
@@ -120,12 +121,13 @@ static void *signal_main(void *arg) {
   for (int sig; sigwait(&p->signals, &sig) == 0;) {
     pthread_mutex_lock(&p->mu);
     bool again = p->signal != 0, over = p->over;
+    if (sig == SIGCHLD) pthread_cond_signal(&p->wake); /* only the main thread can reap orphans */
     if (over || (sig != SIGTERM && sig != SIGINT)) {
       pthread_mutex_unlock(&p->mu);
       if (over) break;
       if (sig == SIGHUP)
         reload(p);
-      else
+      else if (sig != SIGCHLD)
         logger_line(p->node.log, DW_LOG_INFO,
                     "ignoring the signal '%s'; use SIGHUP to reopen the log file and reload the configuration",
                     strsignal(sig));
@@ -155,6 +157,7 @@ static int start_signals(struct process *p) {
   sigaddset(&p->signals, SIGHUP);
   sigaddset(&p->signals, SIGUSR1); /* what reopens the log of other servers must not end this one */
   sigaddset(&p->signals, SIGUSR2);
+  sigaddset(&p->signals, SIGCHLD);
   pthread_sigmask(SIG_BLOCK, &p->signals, NULL);
   pthread_mutex_init(&p->mu, NULL);
   pthread_cond_init(&p->wake, NULL);
@@ -171,7 +174,10 @@ static void stop_signals(struct process *p) {
 
 static int wait_for_signal(struct process *p) {
   pthread_mutex_lock(&p->mu);
-  while (!p->signal) pthread_cond_wait(&p->wake, &p->mu);
+  while (!p->signal) {
+    init_process_reap_orphans();
+    pthread_cond_wait(&p->wake, &p->mu);
+  }
   int sig = p->signal;
   pthread_mutex_unlock(&p->mu);
   return sig;
@@ -285,6 +291,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
                                      .opening = on_opening,
                                      .awaits_reads = on_awaiting_reads,
                                      .arg = &p};
+  init_process_exit_on_signal();
   standard_fds_reserve(); /* before anything is opened; for good */
   allocator_configure();
   oom_retry_install();
