@@ -36,6 +36,7 @@
 #define SCHEME "etcd://"
 #define SCHEME_TLS "etcds://"
 #define LOGIN_PAUSE_MS 1000u
+#define DNS_AFTER_FAILURE ((struct dns_policy){.max_age_ms = 1000})
 #define PATH_RANGE "/v3/kv/range"
 #define PATH_KEEPALIVE "/v3/lease/keepalive"
 
@@ -50,6 +51,7 @@ struct etcd {
   char *user, *password_file; /* NULL: none */
   bool logged_in;             /* `headers` have a token, or etcd wants none */
   bool full;                  /* the last result of probe_space */
+  bool unreachable;           /* the last request got no response, so the address may have changed */
   uint64_t refused_until_ms;
   struct dw_message refusal;
 };
@@ -83,7 +85,7 @@ static int name_endpoint(struct etcd *c, unsigned timeout_ms) {
   const char *name = c->endpoint[c->current];
   struct dns_answer found;
   for (unsigned i = 0; i < c->endpoints; i++) dns_prefetch(c->endpoint[i]);
-  int rc = dns_wait(name, DNS_CACHED, timeout_ms, NULL, &found);
+  int rc = dns_wait(name, c->unreachable ? DNS_AFTER_FAILURE : DNS_CACHED, timeout_ms, NULL, &found);
   if (rc) return dw_fail_prefix(rc == DW_INVALID ? DW_IO : rc, "etcd at %s", name);
   curl.curl_slist_free_all(c->addresses);
   c->addresses = resolved_for_curl(name, &found);
@@ -120,6 +122,7 @@ static int post(struct etcd *c, const char *path, const struct buf *body, unsign
   CURLcode rc = curl.curl_easy_perform(c->curl);
   curl.curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, NULL);
   curl.curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, status);
+  c->unreachable = rc != CURLE_OK;
   if (rc == CURLE_OK) return DW_OK;
   return dw_fail(rc == CURLE_OPERATION_TIMEDOUT ? DW_TIMEOUT : DW_IO, "etcd at %s: %s%s", c->endpoint[c->current],
                  why[0] ? why : curl.curl_easy_strerror(rc), advice(c, rc));
