@@ -10,6 +10,7 @@
 #include "replication/router/options.h"
 #include "replication/router/router.h"
 #include "replication/server/http/http_accept.h"
+#include "replication/server/process/init_process.h"
 
 #define TICK_MS 10u
 
@@ -65,7 +66,10 @@ static void require_loopback(const char *address) {
 
 static void open_credentials(const struct router_config *a, struct router_options *o) {
   if (a->password_file && secret_from_file(a->password_file, &password)) quit(2, "--password-file", dw_last_error());
-  if (a->password_file) o->password = password.text;
+  const int found =
+      a->from_env && !a->password_file ? secret_from_environment("DABBAWAL_PASSWORD", &password) : DW_NOT_FOUND;
+  if (found == DW_INVALID) quit(2, "--from-env", dw_last_error());
+  if (a->password_file || found == DW_OK) o->password = password.text;
   /* The router shows no certificate to the nodes, because every client would be logged in by it. */
   if (a->tls_ca &&
       tls_context_open(&(struct tls_settings){.ca = a->tls_ca, .anonymous = true, .watch = true}, &o->node_tls))
@@ -119,6 +123,7 @@ static void accept_failed(void *arg, const char *why) {
 int main(int argc, char **argv) {
   static struct router r = {.shared_lock = PTHREAD_MUTEX_INITIALIZER, .report.primary = NO_NODE};
   static struct router_config a;
+  init_process_exit_on_signal();
   load_options(argc, argv, &a, &r.opt);
   r.v.point.level = (enum default_read)a.default_read;
   r.v.point.wait_ms = a.timeout_ms / 2 < READ_POINT_WAIT_MS ? a.timeout_ms / 2 : READ_POINT_WAIT_MS;
@@ -151,6 +156,7 @@ int main(int argc, char **argv) {
   for (int got; (got = sigtimedwait(&signals, NULL, &(struct timespec){.tv_sec = 1})) != SIGINT && got != SIGTERM;) {
     if (got == SIGUSR2) r.accepts_restore = true;
     reload_password(&r, a.password_file);
+    init_process_reap_orphans();
   }
   r.stop = true; /* the next tick sees it */
   if (http) http_acceptor_close(http);

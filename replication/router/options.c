@@ -59,11 +59,14 @@ static const struct option options[] = {
   {"client-memory", .type = OPTION_SIZE, FIELD(client_memory), SIZES, .usual = 256u << 20, .arg = "SIZE",
    .help = "The most buffer memory for one client."},
   {"memory", .type = OPTION_SIZE, FIELD(memory), SIZES, .usual = 1u << 30, .arg = "SIZE",
-   .help = "The most buffer memory for all clients."},
+   .help = "The most buffer memory for all clients. A percentage refers to the memory of the machine or container."},
 
   {"config", .type = OPTION_PATH, FIELD(file), .arg = "FILE", .group = "Process",
    .help = "Read options from FILE, which has one `name = value` line for each option, without the leading dashes. "
            "Command-line options override the file."},
+  {"from-env", .type = OPTION_FLAG, FIELD(from_env),
+   .help = "Also read options from environment variables, such as DABBAWAL_NODES for --nodes, and the password from "
+           "DABBAWAL_PASSWORD. They override the --config file, and command-line options override them."},
   {"help", "h", .type = OPTION_FLAG, FIELD(help), .help = "Print the list of options and exit."},
   {"version", "V", .type = OPTION_FLAG, FIELD(version), .help = "Print the version and exit."},
 };

@@ -10,7 +10,7 @@ struct router_config {
   uint64_t timeout_ms, read_timeout_ms, client_memory, memory, max_clients;
   uint32_t default_read; /* enum default_read */
   uint32_t trust_eof;    /* enum trust_eof */
-  bool no_tokens, allow_remote, help, version;
+  bool no_tokens, allow_remote, from_env, help, version;
 };
 
 extern const struct option_list router_option_list;
