@@ -13,6 +13,7 @@ struct coordinated_node {
   const char *const *own_files; /* as for node_open_beside */
   const dw_options *options;    /* its log function must accept calls from any thread */
   bool may_create;              /* false: it does not create a cluster, even if its role is DW_PRIMARY */
+  bool wait_for_peers;          /* it creates one only when all its peers have registered without data */
   struct audit *audit;          /* may be NULL */
 };
 

@@ -69,6 +69,7 @@ struct failover_options {
   uint32_t priority;                     /* 0: never promoted */
   uint32_t nodes, acks;                  /* of the cluster, this one included; but see failover_membership */
   bool first;                            /* takes the lease of a cluster that has no record yet */
+  bool wait_for_peers;                   /* `first` applies only once all other nodes are known to have no data */
   bool keep;                             /* serves on without the coordinator, as long as enough followers confirm */
   bool early;                            /* see above */
   uint64_t ttl_ns, renew_ns, poll_ns;

@@ -226,13 +226,15 @@ static bool request_next(struct failover *f, struct failover_action *a) {
  * one that gets no answer for as long as a lease lasts: it can serve reads at least. Not without data: it has nothing
  * to serve, and as an empty follower it could not begin a new cluster any more. */
 static bool open_as_follower(const struct failover *f, bool leads) {
-  bool serves = f->st.has_data && (!f->opt.first || f->st.epoch);
+  const bool joined = f->opt.wait_for_peers && !hash128_zero(&f->st.cluster);
+  bool serves = f->st.has_data && (!f->opt.first || f->st.epoch || joined);
   if (failover_stranger(f)) return true;
   if (!f->seen) return serves && f->now >= f->began_ns + f->opt.ttl_ns;
   /* After `dabbawal release`, the keys of the former members can remain for up to one lease. */
   const bool may_begin_cluster =
       f->opt.first && !f->st.has_data && !f->view.has_record && hash128_zero(&f->view.cluster);
   if (!leads && may_begin_cluster && f->now < f->began_ns + f->opt.ttl_ns) return false;
+  if (!leads && f->opt.first && !joined && failover_cluster_may_exist(f)) return false;
   return leads || !failover_returns(f) || failover_awaits_successor(f);
 }
 

@@ -218,6 +218,19 @@ static bool virgin(const struct failover *f) {
   return !f->view.has_record || (r->epoch == 0 && r->node_id == f->opt.node_id);
 }
 
+/* An empty coordinator does not prove that there is no cluster, because it may have lost its data too. */
+bool failover_cluster_may_exist(const struct failover *f) {
+  if (!f->opt.wait_for_peers || f->view.has_record) return false;
+  if (!hash128_zero(&f->st.cluster)) return true;
+  uint32_t empty = 1;
+  for (const struct failover_member *m = f->view.members; m < f->view.members + f->view.member_count; m++) {
+    if (m->node_id == f->opt.node_id) continue;
+    if (m->epoch || !hash128_zero(&m->cluster)) return true;
+    empty++;
+  }
+  return empty < f->opt.nodes;
+}
+
 /* Somebody's log is of a newer epoch than this node's: whoever is primary in the older one can be followed by nobody
  * who has met the newer, whether that one is on record or not. */
 const struct failover_member *failover_superseded(const struct failover *f) {
@@ -237,7 +250,7 @@ bool failover_returns(const struct failover *f) {
   /* Without a record the first primary is who is called so; or who was it until just now, if it is the coordinator that
    * has lost its data. That one is open, so it asks for promises like any other. */
   bool was_last = f->st.open && f->st.has_data && f->own_epoch && f->st.epoch == f->own_epoch;
-  if (virgin(f)) return (f->opt.first || was_last) && !failover_superseded(f);
+  if (virgin(f)) return ((f->opt.first && !failover_cluster_may_exist(f)) || was_last) && !failover_superseded(f);
   /* The record has gone back, as after a restore from a snapshot. An old pause must not stop the last primary. */
   if (was_last && f->recorded_epoch > f->view.record.epoch) return !failover_superseded(f);
   return f->view.record.node_id == f->opt.node_id && f->st.has_data && f->st.epoch >= f->view.record.epoch &&
@@ -284,8 +297,10 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   else if (failover_priority(f) == 0 && !failover_returns(f))
     text = f->st.membership.voter_count ? "its priority is 0" : "its --priority is 0";
   else if (virgin(f) && !failover_returns(f) && !record_lost(f))
-    text =
-        "the coordinator has no record of a primary yet, and the first primary must be started with dabbawal-primary";
+    text = f->opt.wait_for_peers
+               ? "the coordinator has no record of a primary; start the last primary, or promote a node"
+               : "the coordinator has no record of a primary yet, and the first primary must be started with "
+                 "dabbawal-primary";
   else if (f->view.paused && !failover_returns(f))
     text = "failover is paused";
   else if (f->now < f->unsure_until_ns && !f->refused && !failover_returns(f))

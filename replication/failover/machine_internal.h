@@ -113,6 +113,8 @@ struct failover {
 
 /* What keeps this node from standing; false: nothing. */
 bool failover_held(const struct failover *, char why[FAILOVER_WHY]);
+/* With wait_for_peers and no record: this node or a peer has data, or a peer has not registered yet. */
+bool failover_cluster_may_exist(const struct failover *);
 bool failover_returns(const struct failover *);
 const struct failover_member *failover_superseded(const struct failover *); /* by whom; NULL: not */
 /* How many living candidates are better; the score's parts as text. `missing`: nodes that have not been seen alive. */

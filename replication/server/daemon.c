@@ -173,14 +173,18 @@ static int await_role(struct daemon *d) {
                                         .own_files = d->own.list,
                                         .options = &d->c.engine,
                                         .may_create = security_may_create_cluster(&d->security_setup),
+                                        .wait_for_peers = d->c.wait_for_peers,
                                         .audit = d->audit};
   int rc = coordinated_start(&coordinator, &node, &d->failover);
   if (rc) {
     daemon_fail(d, rc, "%s: %s", rc == DW_LOCKED ? dw_rc_name(rc) : "coordinator", dw_last_error());
     return daemon_exit_code(rc);
   }
-  logger_line(d->log, DW_LOG_INFO, "coordinator %s: waiting for a role (primary or follower) in cluster %s",
-              d->c.coordinator, d->c.cluster_name);
+  logger_line(d->log, DW_LOG_INFO, "coordinator %s: waiting for a role (primary or follower) in cluster %s%s",
+              d->c.coordinator, d->c.cluster_name,
+              d->c.wait_for_peers && d->security_setup.empty
+                  ? "; a new cluster is created only when all peers have started without data"
+                  : "");
   if (d->host.waiting) d->host.waiting(d->host.arg);
   d->rc = coordinated_await_role(d->failover, &coordinator, &d->c.engine, d->follow);
   if (d->rc) return DAEMON_CANCELLED;

@@ -1,8 +1,8 @@
 /* Flags and file of a daemon.
  *
  *   argv  --\
- *            > values: for each option the text that counts and where it stands --> checked, stored --> struct config
- *   file  --/           (a flag beats the file)                                     cross checks
+ *   env   ---> values: for each option the text that counts and where it stands --> checked, stored --> struct config
+ *   file  --/           (a flag beats a variable, which beats the file)             cross checks
  *
  * Nothing stops at the first mistake: each one becomes a line of `errors` that names the flag, or the file and line,
  * quotes the text and says what is allowed. A mistake is reported once: an option that was given wrongly is not also
@@ -10,6 +10,7 @@
  */
 #include "replication/server/config/config.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
@@ -21,19 +22,24 @@
 #include "replication/failover/keys.h"
 #include "replication/server/config/config_memory.h"
 #include "replication/server/config/event_classes.h"
+#include "replication/server/process/process_memory_limit.h"
 #include "replication/server/text/input.h"
 #include "replication/server/text/line_reader.h"
 #include "replication/protocol/node_name.h"
 #include "replication/util/text.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define FILE_LINE_MAX 4094
 #define FILE_LINES_MAX 10000
 #define ENOUGH (-1)
+#define VARIABLE_PREFIX "DABBAWAL_"
+#define VARIABLE_BYTES 81
 
 struct given {
-  unsigned flag, line; /* times given as a flag; line in the file, 0: not there */
-  bool bad, in_ms;     /* in_ms: by a name that says so */
+  unsigned flag, line;  /* times given as a flag; line in the file, 0: not there */
+  bool bad, in_ms;      /* in_ms: by a name that says so */
+  const char *variable; /* the NAME=VALUE entry of the environment that gives the value, or NULL */
 };
 
 struct loading {
@@ -53,7 +59,7 @@ struct place {
   const char *file; /* NULL: a flag */
   unsigned line;
   const char *name;
-  bool alone; /* neither: by config_value */
+  bool alone; /* neither: a variable, or by config_value */
 };
 
 static void add_line(struct loading *l, struct buf *to, const struct place *at, const char *fmt, va_list ap) {
@@ -112,6 +118,13 @@ static const char *advice_for_redis_setting(const char *name) {
   return NULL;
 }
 
+/* Returns the option of this program that `name` may be a misspelling of, or NULL. */
+static const char *similar_option(const struct loading *l, const char *name) {
+  for (const struct option *o = l->options.at; o < l->options.at + l->options.count; o++)
+    if ((o->kinds & l->kind) && close_spelling(name, o->name)) return o->name;
+  return NULL;
+}
+
 /* What to say about a name that is not in the table, or is the other program's. */
 static void unknown(struct loading *l, const struct place *at, const char *name, size_t i) {
   const char *dashes = at ? "" : "--";
@@ -120,10 +133,7 @@ static void unknown(struct loading *l, const struct place *at, const char *name,
     complain(l, at, "%s%s is an option of %s, not of %s", dashes, name, config_program(other), config_program(l->kind));
     return;
   }
-  const char *meant = NULL, *advice = l->c ? advice_for_redis_setting(name) : NULL;
-  for (size_t j = 0; j < l->options.count && !meant; j++)
-    if ((l->options.at[j].kinds & l->kind) && close_spelling(name, l->options.at[j].name))
-      meant = l->options.at[j].name;
+  const char *meant = similar_option(l, name), *advice = l->c ? advice_for_redis_setting(name) : NULL;
   if (advice)
     complain(l, at, "unknown option %s%s: %s", dashes, name, advice);
   else if (meant)
@@ -162,12 +172,23 @@ static bool word_value(const struct option *o, const char *text, uint64_t *v, ch
   return false;
 }
 
+/* Parses a percentage of the memory that the machine, the container and ulimit allow. */
+static bool parse_memory_share(const char *text, uint64_t *bytes) {
+  const size_t n = strspn(text, "0123456789");
+  const uint64_t percent = strtoull(text, NULL, 10);
+  if (strcmp(text + n, "%") != 0 || percent < 1 || percent > 100) return false;
+  *bytes = greatest((memory_limit() >> 20) * percent / 100, 1) << 20; /* 0 would mean no limit */
+  return true;
+}
+
 static bool take_amount(struct loading *l, const struct option *o, const struct place *at, const char *text) {
   bool size = o->type == OPTION_SIZE;
   uint64_t v, min = (uint64_t)o->min;
-  if (!(size ? parse_size(text, &v) : parse_duration_ms(text, &v))) {
-    complain(l, at, "'%.200s' is not a %s", text,
-             size ? "size like 4096, 512KiB, 64MiB or 1GiB" : "time like 500 (milliseconds), 10s, 5m or 24h");
+  const bool takes_share = strcmp(o->name, "memory") == 0;
+  if (!(takes_share && parse_memory_share(text, &v)) && !(size ? parse_size(text, &v) : parse_duration_ms(text, &v))) {
+    complain(l, at, "'%.200s' is not a %s%s", text,
+             size ? "size like 4096, 512KiB, 64MiB or 1GiB" : "time like 500 (milliseconds), 10s, 5m or 24h",
+             takes_share ? ", or a percentage from 1% to 100%" : "");
     return false;
   }
   if (v < min || v > o->max) {
@@ -357,10 +378,55 @@ static void take_flags(struct loading *l, int argc, char **argv) {
   }
 }
 
+/* ---- the environment --------------------------------------------------------------------------- */
+
+static const char *variable_name(const char *entry, char name[VARIABLE_BYTES]) {
+  snprintf(name, VARIABLE_BYTES, "%.*s", (int)strcspn(entry, "="), entry);
+  return name;
+}
+
+/* Kubernetes sets NAME_PORT... and NAME_SERVICE_HOST for each service, and the logins are not options of a node. */
+static bool has_other_purpose(const char *variable) {
+  return strstr(variable, "_PORT") || strstr(variable, "_SERVICE_HOST") || strstr(variable, "_PASSWORD") ||
+         strstr(variable, "_USER");
+}
+
+/* An unknown variable is not an error, because other programs add variables. Its value may be secret. */
+static void take_variable(struct loading *l, const char *entry) {
+  char variable[VARIABLE_BYTES], name[VARIABLE_BYTES];
+  const struct place at = {.name = variable_name(entry, variable), .alone = true};
+  const char *value = strchr(entry, '=');
+  if (!value || !*++value) return; /* an empty variable counts as unset */
+  size_t n = 0;
+  for (const char *p = variable + strlen(VARIABLE_PREFIX); *p; p++)
+    name[n++] = (char)(*p == '_' ? '-' : tolower((unsigned char)*p));
+  name[n] = 0;
+  const size_t k = option_find_in(l->options, name, n);
+  if (k == l->options.count) {
+    if (has_other_purpose(variable) || option_find(name, n) < option_count) return; /* a router shares a node's image */
+    const char *meant = similar_option(l, name);
+    warn(l, &at, "this variable is ignored, because there is no option --%s%s%s%s", name,
+         meant ? ": did you mean --" : "", meant ? meant : "", meant ? "?" : "");
+    return;
+  }
+  const struct option *o = &l->options.at[k];
+  if (!(o->kinds & l->kind) || l->given[k].flag || (o->type == OPTION_FLAG && !option_is_setting(o))) return;
+  l->given[k] = (struct given){.flag = 1, .in_ms = says_ms(name, n), .variable = entry};
+  l->flag_value[k] = value;
+}
+
+/* From here on, a variable is treated like a flag. */
+static void take_environment(struct loading *l) {
+  for (char **entry = environ; entry && *entry; entry++)
+    if (strncmp(*entry, VARIABLE_PREFIX, strlen(VARIABLE_PREFIX)) == 0) take_variable(l, *entry);
+}
+
 /* The last of several counts, as everywhere. */
 static void store_flags(struct loading *l) {
   for (size_t k = 0; k < l->options.count; k++) {
-    struct place at = {.name = l->options.at[k].name};
+    char variable[VARIABLE_BYTES];
+    const char *entry = l->given[k].variable;
+    struct place at = {.name = entry ? variable_name(entry, variable) : l->options.at[k].name, .alone = entry != NULL};
     if (l->flag_value[k] && !take(l, &l->options.at[k], &at, l->flag_value[k])) l->given[k].bad = true;
   }
 }
@@ -485,7 +551,7 @@ static void note_origins(struct loading *l) {
   for (size_t k = 0; k < option_count; k++) {
     const struct given *g = &l->given[k];
     if (g->flag)
-      l->c->origin[k] = (struct config_origin){.source = FROM_FLAG};
+      l->c->origin[k] = (struct config_origin){.source = g->variable ? FROM_ENVIRONMENT : FROM_FLAG};
     else if (g->line)
       l->c->origin[k] = (struct config_origin){FROM_FILE, g->line};
   }
@@ -548,6 +614,8 @@ static void failover_checks(struct loading *l) {
   const dw_coordinator *f = &c->failover;
   char prefix[COORD_KEY_BYTES];
   struct place at = {.name = "coordinator"};
+  if (c->wait_for_peers && !c->coordinator && ok(l, "coordinator"))
+    complain(l, &(struct place){.name = "wait-for-peers"}, "needs --coordinator");
   if (!c->coordinator) return;
   if (!c->cluster_name && ok(l, "cluster-name")) complain(l, &at, "needs --cluster-name");
   if (!c->engine.node_id && ok(l, "node-id")) complain(l, &at, "needs --node-id");
@@ -573,14 +641,18 @@ void config_init(struct config *c, enum daemon_kind kind) {
   c->engine.role = kind == DAEMON_PRIMARY ? DW_PRIMARY : DW_FOLLOWER;
 }
 
+static bool is_on(const struct loading *l, const char *flag) {
+  return option_number(l->values, &l->options.at[option_find_in(l->options, flag, strlen(flag))]);
+}
+
 /* False: --help or --version was given, so nothing else counts. */
 static bool take_flags_and_file(struct loading *l, int argc, char **argv) {
   take_flags(l, argc, argv);
-  if (option_number(l->values, &l->options.at[option_find_in(l->options, "help", 4)]) ||
-      option_number(l->values, &l->options.at[option_find_in(l->options, "version", 7)])) {
+  if (is_on(l, "help") || is_on(l, "version")) {
     l->errors->len = 0;
     return false;
   }
+  if (is_on(l, "from-env")) take_environment(l);
   const char *file = l->flag_value[option_find_in(l->options, "config", 6)];
   if (file) take_file(l, file);
   store_flags(l);

@@ -26,7 +26,7 @@ enum {
 
 #define OPTIONS_MAX 128 /* rows that the table may have */
 
-enum config_source { FROM_DEFAULT, FROM_FILE, FROM_FLAG, FROM_SET };
+enum config_source { FROM_DEFAULT, FROM_FILE, FROM_FLAG, FROM_SET, FROM_ENVIRONMENT };
 struct config_origin {
   enum config_source source;
   unsigned line; /* FROM_FILE */
@@ -53,14 +53,15 @@ struct config {
   struct memory_plan memory; /* the division of --memory; see config_memory.h */
   uint64_t audit_keep_bytes;
   uint32_t log_level; /* dw_log_level */
-  bool help, version, auto_rejoin, open_metrics, insecure;
+  bool help, version, from_env, auto_rejoin, wait_for_peers, open_metrics, insecure;
   struct buf warnings; /* lines of text, as errors below: what is taken, but perhaps not meant */
   struct config_origin origin[OPTIONS_MAX]; /* by the rows of option_table */
 };
 
-/* Takes flags (argv[1] on), then the file that --config names; flags win. Every mistake adds one line to `errors`, without
- * the program's name in front. DW_OK, DW_INVALID (read errors), DW_NO_MEMORY. With --help or --version nothing else is
- * checked. config_free in any case. */
+/* Takes flags (argv[1] on), the environment if --from-env is among them, and the file that --config names. Flags override
+ * the environment, which overrides the file. Every mistake adds one line to `errors`, without the program's name in front.
+ * DW_OK, DW_INVALID (read errors), DW_NO_MEMORY. With --help or --version nothing else is checked.
+ * config_free in any case. */
 int config_load(struct config *, enum daemon_kind, int argc, char **argv, struct buf *errors);
 void config_free(struct config *);
 /* One value for an option that is no string, named as in the file, and checked as there. Lines go to `warnings`. DW_INVALID
@@ -103,7 +104,8 @@ struct option {
 extern const struct option option_table[];
 extern const size_t option_count;
 
-/* The nodes' table, or the router's. It has at most OPTIONS_MAX rows, among them "config", "help" and "version". */
+/* The nodes' table, or the router's. It has at most OPTIONS_MAX rows, among them "config", "from-env", "help" and
+ * "version". */
 struct option_list {
   const struct option *at;
   size_t count;

@@ -108,7 +108,8 @@ void config_help(FILE *f, enum daemon_kind kind) {
       "Write an address as HOST:PORT, :PORT or PORT. The default host is 127.0.0.1. *:PORT listens on every interface, "
       "and port 0 selects any free port.\n"
       "Sizes accept the units kB, MB, GB and TB (also K, KiB and so on), which are all powers of 1024. Times accept "
-      "us, ms, s, min (or m), h and d. Units are case-insensitive. A time without a unit is in milliseconds.\n"
+      "us, ms, s, min (or m), h and d. Units are case-insensitive. A time without a unit is in milliseconds. "
+      "--memory also accepts a percentage of the memory that the machine or container allows, such as 50%.\n"
       "SIGTERM and SIGINT shut the node down cleanly. A second signal a few seconds later makes it exit immediately. "
       "SIGHUP reopens the log file and reloads the --config file.");
   fputs("\nExit codes\n", f);

@@ -7,8 +7,11 @@
 
 static bool add_setting(cJSON *all, const struct config_merge *m, const struct config *now, const struct config *usual,
                         const struct option *o) {
-  static const char *const sources[] = {
-      [FROM_DEFAULT] = "default", [FROM_FILE] = "file", [FROM_FLAG] = "flag", [FROM_SET] = "set"};
+  static const char *const sources[] = {[FROM_DEFAULT] = "default",
+                                        [FROM_FILE] = "file",
+                                        [FROM_FLAG] = "flag",
+                                        [FROM_SET] = "set",
+                                        [FROM_ENVIRONMENT] = "environment"};
   const struct config_origin *from = &now->origin[o - option_table];
   char room[OPTION_TEXT_BYTES];
   cJSON *one = json_append_object(all);

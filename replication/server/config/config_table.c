@@ -95,6 +95,7 @@ const struct option option_table[] = {
   {"coordinator-key", NULL, OPTION_PATH, BOTH, 0, "FILE", "The file with the private key for --coordinator-cert.", NULL, FIELD(failover.key), 0, 0, NULL, FIXED},
   {"coordinator-user", NULL, OPTION_TEXT, BOTH, 0, "NAME", "The user name for authenticating to etcd.", NULL, FIELD(failover.user), 0, 255, NULL, FIXED},
   {"coordinator-password-file", NULL, OPTION_PATH, BOTH, 0, "FILE", "The file that contains the password of --coordinator-user. By default, the password is read from the environment variable DABBAWAL_COORDINATOR_PASSWORD.", NULL, FIELD(failover.password_file), 0, 0, NULL, FIXED},
+  {"wait-for-peers", NULL, OPTION_FLAG, BOTH, 0, NULL, "Create a new cluster only when all --peers have registered with the coordinator and none of them has data. Every node can then run dabbawal-primary, even after it has lost its data directory.", NULL, FIELD(wait_for_peers), 0, 1, NULL, FIXED},
   {"lease-ttl", "lease-ttl-ms", OPTION_TIME, BOTH, 0, "TIME", "The time to live of the primary's lease in etcd. A primary that cannot renew its lease stops acknowledging writes after 80% of this time, unless --on-coordinator-loss keep lets it continue.", NULL, FIELD(failover.lease_ttl_ms), 2000, 600000, NULL, FIXED},
   {"renew-interval", NULL, OPTION_TIME, BOTH, 0, "TIME", "How often a node renews its registration in etcd and, if it is the primary, its lease.", NULL, FIELD(failover.renew_ms), 50, 60000, NULL, FIXED},
   {"poll-interval", NULL, OPTION_TIME, BOTH, 0, "TIME", "How often a node reads the cluster state from etcd. While there is no primary, it reads five times as often.", NULL, FIELD(failover.poll_ms), 20, 60000, NULL, FIXED},
@@ -112,6 +113,7 @@ const struct option option_table[] = {
   {"on-role-change-timeout", NULL, OPTION_TIME, BOTH, 0, "TIME", "Kill the --on-role-change command and its process group if it runs longer than this.", NULL, FIELD(role_hook_timeout_ms), 100, 3600000, NULL, FIXED, .usual = 30000},
 
   {"config", NULL, OPTION_PATH, BOTH, 0, "FILE", "Read options from FILE, which has one `name = value` line for each option, without the leading dashes. Command-line options override the file. SIGHUP reloads the file.", "Process", FIELD(file), 0, 0, NULL, FIXED},
+  {"from-env", NULL, OPTION_FLAG, BOTH, 0, NULL, "Also read options from environment variables, such as DABBAWAL_NODE_ID for --node-id. They override the --config file, and command-line options override them.", NULL, FIELD(from_env), 0, 0, NULL, FIXED},
   {"log-level", NULL, OPTION_WORD, BOTH, 0, "LEVEL", "The lowest severity of the messages that are logged.", NULL, FIELD(log_level), 0, 0, level_words, LIVE, .usual = DW_LOG_INFO},
   {"log-file", NULL, OPTION_PATH, BOTH, 0, "FILE", "Write log messages to FILE instead of stderr. SIGHUP reopens the file.", NULL, FIELD(log_file), 0, 0, NULL, FIXED},
   {"audit-keep", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "The total size limit for audit.log in the data directory and its rotated files. Above the limit, the oldest files are deleted. 0 keeps all files.", NULL, FIELD(audit_keep_bytes), 0, OPTION_MAX_BYTES, NULL, FIXED, .usual = 1u << 30},
