@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Tests the Debian packages: runs lintian, checks the unit's hardening, and runs the steps of inside.sh in an empty root (root.sh).
+# It also runs the Containerfile's steps in such a root, and the Compose file's containers from the result (container_test.py).
 # usage: packages_test.sh SOURCE_DIR BUILD_DIR [--long] [--no-boot] [--like VARIANT]
 #   --long     build the packages as they are shipped, with Debian's flags, and also test three nodes with etcd
 #   --no-boot  behave as on a machine that cannot run systemd in the root
@@ -58,6 +59,12 @@ dpkg-deb --root-owner-group -Znone --build "$dir/next" "$dir/given/next.deb" >/d
 DW_ROOT_CACHE=$(python3 -B "$source/tests/support/cache.py" empty-root)
 export DW_ROOT_CACHE
 root up "${boot[@]}" "$dir"/given/* || { [ $? = 77 ] && exit 0; } || fail "root.sh up"
+
+# The image gets a root of its own, so that it has only what the Containerfile installs.
+"$source/tests/package/root.sh" up "$dir/image" --no-boot || { [ $? = 77 ] && exit 0; } || fail "root.sh up"
+/usr/bin/python3 -B "$source/tests/package/container_test.py" "$source" "$build" "--root=$dir/image/root" "--context=$debs" compose ||
+  fail "the Containerfile"
+
 install './dabbawal_*.deb' redis-tools
 if [ -e "$dir/empty/pid" ]; then
   echo "systemd runs in the empty root"
