@@ -1,6 +1,7 @@
 /* Flags and configuration file. What is accepted, printed as flags and parsed again, is the same; every value is within
  * its bounds; every refusal says why in lines of text.
- * Input: bit 0 of the first byte says which daemon; flags up to the first newline, separated by tabs; the file. */
+ * Input: bit 0 of the first byte says which daemon; flags up to the first newline, separated by tabs; the file.
+ * A flag that starts with D is an environment variable instead. */
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -128,9 +129,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   CHECK(text);
   memcpy(text, f.p ? (const char *)f.p : "", line);
   text[line] = 0;
-  int argc = 1;
-  for (char *arg; argc < FLAGS_MAX && (arg = strsep(&at, "\t"));)
-    if (*arg) argv[argc++] = arg;
+  char *variables[FLAGS_MAX] = {0}, **own_variables = environ;
+  int argc = 1, count = 0;
+  for (char *arg; argc + count < FLAGS_MAX && (arg = strsep(&at, "\t"));) {
+    if (*arg == 'D')
+      variables[count++] = arg;
+    else if (*arg)
+      argv[argc++] = arg;
+  }
   if (nl) {
     write_file(nl + 1, f.n - line - 1);
     argv[argc++] = "--config";
@@ -138,7 +144,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   }
   struct config c;
   struct buf errors = {0};
+  environ = variables;
   int rc = config_load(&c, kind, argc, argv, &errors);
+  environ = own_variables;
   if (rc) check_errors(&errors);
   if (rc == DW_OK && !c.help && !c.version) check_again(&c, kind);
   config_free(&c);

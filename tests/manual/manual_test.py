@@ -152,7 +152,7 @@ def the_sample_has_every_setting_and_its_defaults_load(folder):
     sample = read(f"{MANUAL}/dabbawal.conf")
     assert all(line.startswith("#") for line in sample.splitlines() if line)
     listed = run(f"{BUILD}/dabbawal-follower", "--help").stdout
-    settings = {o[2:] for o in options_in(listed)} - {"config", "help", "version"}
+    settings = {o[2:] for o in options_in(listed)} - {"config", "from-env", "help", "version"}
     entries = {name: " ".join(text.replace("#", "").split()) for text, name in re.findall(r"((?:^# .*\n)+)#([a-z-]+) =", sample, re.M)}
     assert set(entries) == settings
     assert entries["log-level"].endswith("Can be changed while running.") and entries["data"].endswith("A change needs a restart.")

@@ -438,6 +438,24 @@ START_TEST(an_etcd_is_called_by_its_name_at_its_last_good_address) {
 }
 END_TEST
 
+/* A restarted container has a new address, and the lease would expire before the regular lookup. */
+START_TEST(an_etcd_that_does_not_respond_is_looked_up_again_early) {
+  struct coordinator *c;
+  struct coord_change change = {.key = "/t/a", .value = "2"};
+  char url[40];
+  unsigned port;
+  bool done;
+  const int fd = bind_to_loopback(&port);
+  snprintf(url, sizeof url, "etcd://moved:%u", port);
+  ck_assert_int_eq(coordinator_open(url, &c), DW_OK);
+  for (int i = 0; i < 2; i++, skipped_s += 2)
+    ck_assert_int_eq(c->ops->txn(c, NULL, 0, &change, 1, 60000, &done), DW_IO);
+  AWAIT("a second lookup", asked >= 2);
+  c->ops->destroy(c);
+  close(fd);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("names");
   TCase *t = tcase_create("names");
@@ -457,6 +475,7 @@ int main(void) {
 #endif
   tcase_add_test(t, an_etcd_whose_name_server_hangs_costs_no_more_than_the_time_out);
   tcase_add_test(t, an_etcd_is_called_by_its_name_at_its_last_good_address);
+  tcase_add_test(t, an_etcd_that_does_not_respond_is_looked_up_again_early);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -7,6 +7,7 @@
 
 #include "replication/server/config/config.h"
 #include "replication/server/config/config_memory.h"
+#include "replication/server/process/process_memory_limit.h"
 #include "replication/util/text.h"
 #include "tests/support/check_main.h"
 #include "wal/base/status.h"
@@ -269,6 +270,97 @@ START_TEST(a_file_fills_in_and_flags_win) {
   ck_assert_int_eq(config.engine.mode, DW_SYNC);
   ck_assert_uint_eq(config.engine.acks, 2);
   unlink(file_path);
+  done();
+}
+END_TEST
+
+static enum config_source source_of(const char *name) {
+  return config.origin[option_find(name, strlen(name))].source;
+}
+
+/* LOAD with exactly these variables. */
+#define LOAD_IN(variables, ...)                                                                                        \
+  do {                                                                                                                 \
+    char **before = environ;                                                                                           \
+    environ = (variables);                                                                                             \
+    (void)LOAD(__VA_ARGS__);                                                                                           \
+    environ = before;                                                                                                  \
+    ck_assert_int_eq(buf_append(&config.warnings, "", 1), DW_OK);                                                      \
+  } while (0)
+
+START_TEST(variables_override_the_file_and_flags_override_variables) {
+  char path[420];
+  snprintf(path, sizeof path, "DABBAWAL_CONFIG=%s",
+           write_file("listen=7400\nacks=3\nmode=async\nregion=eu\ninsecure=yes\n"));
+  char *variables[] = {path,
+                       "DABBAWAL_DATA=a=b",
+                       "DABBAWAL_ACKS=4",
+                       "DABBAWAL_MODE=sync",
+                       "DABBAWAL_REGION=",
+                       "DABBAWAL_INSECURE=no",
+                       "DABBAWAL_AUTO_REJOIN=yes",
+                       NULL};
+  LOAD_IN(variables, DAEMON_PRIMARY, "--acks", "2", "--from-env");
+  ck_assert_str_eq((char *)errors.data, "");
+  ck_assert_str_eq(config.data, "a=b");
+  ck_assert_str_eq(config.engine.region, "eu");
+  ck_assert(config.engine.mode == DW_SYNC && config.engine.acks == 2 && !config.insecure && config.auto_rejoin);
+  ck_assert(source_of("mode") == FROM_ENVIRONMENT && source_of("acks") == FROM_FLAG &&
+            source_of("region") == FROM_FILE);
+  unlink(file_path);
+  done();
+}
+END_TEST
+
+/* Users export DABBAWAL_TLS_DIR for the CLI, and then start daemons from the same shell. */
+START_TEST(variables_are_not_read_unless_asked_for) {
+  char *variables[] = {"DABBAWAL_TLS_DIR=certs/client-admin", "DABBAWAL_MODE=wrong", "DABBAWAL_FROM_ENV=yes", NULL};
+  LOAD_IN(variables, PRIMARY_BASE);
+  ck_assert(!errors.data[0] && !config.warnings.data[0] && !config.engine.tls_dir);
+  done();
+}
+END_TEST
+
+START_TEST(mistakes_in_variables_are_named_and_secrets_are_not) {
+  char *variables[] = {"DABBAWAL_PORT=tcp://10.0.0.1:6400",
+                       "DABBAWAL_PORT_6400_TCP_ADDR=10.0.0.1",
+                       "DABBAWAL_ROUTER_SERVICE_HOST=10.0.0.1",
+                       "DABBAWAL_COORDINATOR_PASSWORD=secret",
+                       "DW_MODE=wrong",
+                       "DABBAWAL_PRIMARY=db1:7400",
+                       "DABBAWAL_HELP=yes",
+                       "DABBAWAL_MODE",
+                       "DABBAWAL_MOD=secret",
+                       "DABBAWAL_ACKS=many",
+                       NULL};
+  LOAD_IN(variables, PRIMARY_BASE, "--from-env");
+  ck_assert_uint_eq(lines(), 1);
+  ck_assert_ptr_eq(strstr((char *)errors.data, "DABBAWAL_ACKS: 'many' is not a number"), errors.data);
+  ck_assert_str_eq((char *)config.warnings.data,
+                   "DABBAWAL_MOD: this variable is ignored, because there is no option --mod: did you mean --mode?\n");
+  ck_assert(!config.help && !config.primary);
+  done();
+}
+END_TEST
+
+START_TEST(waiting_for_peers_needs_a_coordinator) {
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--wait-for-peers"), DW_INVALID);
+  ck_assert_str_eq((char *)errors.data, "--wait-for-peers: needs --coordinator\n");
+  done();
+}
+END_TEST
+
+START_TEST(memory_may_be_a_percentage) {
+  static const char *const wrong[] = {"0%", "101%", "%", "-5%", "50%%", "12.5%", "18446744073709551666%"};
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--memory", "50%"), DW_OK);
+  ck_assert_uint_eq(config.memory.limit >> 20, memory_limit() >> 21);
+  done();
+  for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+    ck_assert_int_eq(LOAD(PRIMARY_BASE, "--memory", wrong[i]), DW_INVALID);
+    ck_assert_ptr_nonnull(strstr((char *)errors.data, "from 1% to 100%"));
+    done();
+  }
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--block-cache", "50%"), DW_INVALID);
   done();
 }
 END_TEST
@@ -655,6 +747,11 @@ int main(void) {
   tcase_add_test(t, options_that_exclude_each_other_are_refused);
   tcase_add_test(t, values_arrive_with_their_units);
   tcase_add_test(t, a_file_fills_in_and_flags_win);
+  tcase_add_test(t, variables_override_the_file_and_flags_override_variables);
+  tcase_add_test(t, variables_are_not_read_unless_asked_for);
+  tcase_add_test(t, mistakes_in_variables_are_named_and_secrets_are_not);
+  tcase_add_test(t, waiting_for_peers_needs_a_coordinator);
+  tcase_add_test(t, memory_may_be_a_percentage);
   tcase_add_test(t, quotes_around_a_value_are_no_part_of_it);
   tcase_add_test(t, data_that_lies_under_a_name_with_quotes_is_found);
   tcase_add_test(t, a_value_may_begin_with_what_begins_a_comment);
