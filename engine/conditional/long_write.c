@@ -433,6 +433,12 @@ struct wal_block *long_write_take_block(struct write_view *v, struct slice body)
   return block;
 }
 
+void write_view_discard_long(struct write_view *v) {
+  if (!long_write_has_result(v->request)) return;
+  long_writes_begin_group(long_writes_of(v->e));
+  long_write_discard(v->e, v->request);
+}
+
 int write_view_run_long(struct write_view *v, dw_batch *out, write_decide_fn work, void *arg) {
   struct long_write *w = v->request->long_write;
   v->request->is_long = work != NULL;

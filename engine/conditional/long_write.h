@@ -35,6 +35,9 @@ bool write_view_end_short(struct write_view *);
  * completes. `work` may not ask for its LSN. If it reads anything but keys of databases and their elements, it must do
  * that first, and then stays in the leader. */
 int write_view_run_long(struct write_view *, dw_batch *out, write_decide_fn work, void *arg);
+/* Call this before write_view_run_long if an input of `work` that is not a key has changed. It discards the worker's
+ * result, if there is one, so that `work` runs again. */
+void write_view_discard_long(struct write_view *);
 
 /* For a write that fails if some keys change. If it moves, `check` is called at once, and each key that it passes to
  * write_view_check_unchanged or write_view_lock_read stays locked until the write ends. Otherwise short writes could

@@ -44,7 +44,8 @@ static const struct rule {
     {"client", "tracking", TO_PRIMARY, SETS_TRACKING},
     {"client", "reply", TO_PRIMARY, SETS_REPLIES},
     {"client", "id", TO_PRIMARY, TELLS_ID},
-    {"dw.token", "", TO_PINNED, NO_EFFECT}, /* with any argument */
+    {"function", "stats", TO_PRIMARY, NO_EFFECT}, /* where FUNCTION KILL goes */
+    {"dw.token", "", TO_PINNED, NO_EFFECT},       /* with any argument */
     {"dw.feed", NULL, TO_PINNED, NO_EFFECT},
     {"dw.backup", NULL, TO_PINNED, NO_EFFECT},
     {"dw.link", "pull", TO_PINNED, NO_EFFECT},
@@ -156,14 +157,15 @@ static void classify_refused(struct client *c, const struct cmd *cmd, const stru
 static void classify_by_flags(struct client *c, const struct cmd *cmd, const struct cmd_spec *spec, struct request *q) {
   const struct traits *t = traits_of(spec);
   q->blocks = t->blocks;
-  if (spec->flags & CMD_WRITE) {
+  const unsigned flags = command_flags(cmd, spec);
+  if (flags & CMD_WRITE) {
     q->attempts.changes = true;
     q->wrap = c->router->opt.tokens && !t->own_token && !t->idempotent;
     q->attempts.has_token = q->wrap || t->own_token || t->idempotent;
     if (t->groups && q->wrap && !c->parsed.watching) q->group = write_groups_classify(cmd, spec);
     const struct cmd_spec *inner = cmd_is(cmd, 0, "dw.once") ? resp_find(cmd->argv[2], cmd->argl[2]) : NULL;
     if (inner) q->blocks = traits_of(inner)->blocks;
-  } else if (spec->flags & CMD_READ) {
+  } else if (flags & CMD_READ) {
     q->reads = true;
     q->ticket = read_point_ticket(&c->router->v.point);
     if (!c->has_level)

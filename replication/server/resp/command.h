@@ -82,7 +82,9 @@ enum cmd_flags {
   CMD_FORMAT_2 = 512, /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
   CMD_DUMPS = 2048,   /* exports the key in argument 1, so the residency rules apply */
   CMD_WRAPS = 4096,   /* its key command is a check; unless that replies, the command at argument 2 runs */
-  CMD_SCRIPT = 1024   /* runs a script, which may access any key; argument 2 is the number of declared keys */
+  CMD_SCRIPT = 1024,  /* runs a script, which may access any key; argument 2 is the number of declared keys */
+  /* The command uses the libraries of functions (functions/job_libraries.h). */
+  CMD_LIBRARIES = 1 << 20
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
 
@@ -104,6 +106,7 @@ enum cmd_permissions {
   ON_PATTERNS = 1 << 17,     /* the same, and the arguments are patterns */
   NODES_HAND_OVER = 1 << 18, /* a node certificate is sufficient for HANDOVER */
   NEVER_DENIED = 1 << 25,    /* command rules do not apply, because the command only makes another one safer */
+  USES_LIBRARIES = 1 << 30,  /* the subcommand runs as a key command, and has flags of its own (command_flags) */
   /* Commands that need PERM_ADMIN are written to the audit log (auth_audit_command), with these exceptions: */
   RECORDS_ITSELF = 1 << 19, /* the subcommand's handler writes the record itself */
   RECORDS_BEGIN = 1 << 20,  /* the command has several steps, and only BEGIN is recorded */
@@ -167,6 +170,11 @@ struct command_list { /* the commands of one file */
   size_t count;
 };
 
+static inline unsigned subcommand_flags(const struct cmd_spec *spec, const struct subcommand *sub) {
+  if (!(sub->rights & USES_LIBRARIES)) return sub->key ? spec->flags : 0;
+  return CMD_LIBRARIES | (sub->rights & PERM_WRITE ? CMD_WRITE | CMD_FORMAT_2 : CMD_READ);
+}
+
 /* The command's arity must fit. `sub` is the subcommand that it names, or NULL. */
 static inline struct key_range command_keys(const struct cmd *cmd, const struct cmd_spec *spec,
                                             const struct subcommand *sub) {
@@ -177,6 +185,14 @@ static inline struct key_range command_keys(const struct cmd *cmd, const struct 
   if (sub) return (struct key_range){first, first + 1, 1, 0};
   const size_t end = (spec->last_key < 0 ? cmd->argc : 0) + (size_t)(spec->last_key + 1);
   return (struct key_range){first, end, (size_t)spec->key_step, 0};
+}
+
+/* Returns the flags of a command. They differ from spec->flags only if it has both reading and writing subcommands. */
+static inline unsigned command_flags(const struct cmd *cmd, const struct cmd_spec *spec) {
+  for (size_t i = 0; spec->subs && cmd->argc > 1 && i < spec->subs->count; i++)
+    if (spec->subs->at[i].rights & USES_LIBRARIES && cmd_is(cmd, 1, spec->subs->at[i].name))
+      return subcommand_flags(spec, &spec->subs->at[i]);
+  return spec->flags;
 }
 
 /* Returns the command that a command with CMD_WRAPS runs, and any other command as it is. The arity must fit. */

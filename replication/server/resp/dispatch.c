@@ -351,18 +351,19 @@ static bool reads_by_policy(const struct conn *c) {
 
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
+  const bool reads = command_flags(cmd, spec) & CMD_READ;
   if (tokens_in_use(&c->tokens) && !tokens_admit(c, cmd, spec, &h)) return h;
-  if (spec->flags & CMD_READ && reads_by_policy(c) && !command_policy_read(c, cmd, spec)) return HANDLED;
+  if (reads && reads_by_policy(c) && !command_policy_read(c, cmd, spec)) return HANDLED;
   if (c->queue.count && ordered_is_read(spec)) return ordered_read(c, cmd);
   if (c->tracker) tracker_add_keys(tracking_of_reads(c), cmd, spec);
-  if (spec->flags & CMD_READ && !c->txn.group && !strong_enough(c, &h)) {
+  if (reads && !c->txn.group && !strong_enough(c, &h)) {
     if (h == HANDLED && c->txn.open) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
     return h;
   }
   const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
   h = spec->fn(c, cmd);
   if (h == HANDLED && (spec->subs || spec->rights & PERM_ADMIN)) auth_audit_command(c, cmd, spec, errors);
-  if (spec->flags & CMD_READ && !auth_is_unrestricted(&c->access)) auth_recheck_after_read(c);
+  if (reads && !auth_is_unrestricted(&c->access)) auth_recheck_after_read(c);
   return h;
 }
 
@@ -434,7 +435,7 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     conn_error(c, "ERR Can't execute '%s': a router's probe can only send INFO and DW.READPOINT", spec->name);
   } else if (c->listens && !listener_may_run(cmd, spec)) {
     conn_error(c, "ERR Can't execute '%s': a router's listener can only log in and subscribe", spec->name);
-  } else if (spec->flags & CMD_WRITE && server_role(c->s) == DW_FOLLOWER && !c->current.large_command) {
+  } else if (command_flags(cmd, spec) & CMD_WRITE && server_role(c->s) == DW_FOLLOWER && !c->current.large_command) {
     /* A command that a worker has run reports its own result: READONLY would make the client repeat the write. */
     reply_rc(c, DW_READ_ONLY, &(struct dw_message){0});
   } else if (queueing && bad_key_subcommand(cmd, spec)) {

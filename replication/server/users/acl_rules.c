@@ -188,7 +188,7 @@ static void make_unavailable(struct user_record *u, const struct acl_command *c)
   unsigned removed = c->rights;
   if (c->needs == NEEDS_LOGIN) u->flags &= (uint8_t)~USER_ON;
   if (c->needs == NEEDS_LOGIN || !command_within_permissions(u, c)) return;
-  if (c->needs == NEEDS_ALL_KEYS && replace_star(u, c->rights)) return;
+  if (c->needs == NEEDS_ALL_KEYS && replace_star(u, c->rights & READ_AND_WRITE)) return;
   if (c->needs == NEEDS_ALL_PERMS && removed == READ_AND_WRITE) removed = PERM_WRITE;
   if (removed & PERM_MONITOR) removed |= PERM_ADMIN; /* admin includes monitor */
   u->rights &= (uint8_t)~removed;

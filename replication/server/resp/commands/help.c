@@ -81,7 +81,7 @@ static void describe_categories(struct conn *c, const struct acl_command *entry)
  * subcommand. */
 static void describe(struct conn *c, const struct cmd_spec *s, const struct subcommand *sub) {
   const struct acl_command *entry = catalog_entry(s, sub);
-  const unsigned flags = sub ? (sub->key ? s->flags : 0) : s->flags & CMD_NO_MULTI ? s->flags & CMD_WRITE : s->flags;
+  const unsigned flags = sub ? subcommand_flags(s, sub) : s->flags & CMD_NO_MULTI ? s->flags & CMD_WRITE : s->flags;
   struct buf *out = &c->output.buf;
   resp_array(out, 10);
   resp_bulk_str(out, entry->name);

@@ -109,7 +109,7 @@ static bool is_admin_write(const struct cmd *cmd, const struct cmd_spec *spec) {
 }
 
 static bool uses_token(const struct cmd *cmd, const struct cmd_spec *spec) {
-  return spec->flags & CMD_WRITE || cmd_is(cmd, 0, "exec") || is_admin_write(cmd, spec);
+  return command_flags(cmd, spec) & CMD_WRITE || cmd_is(cmd, 0, "exec") || is_admin_write(cmd, spec);
 }
 
 static bool ends_transaction(const struct cmd *cmd) {
@@ -212,7 +212,8 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
     return refuse(
         c, cmd,
         "inside MULTI, DW.ONCE cannot wrap a single command. For the whole transaction, send DW.ONCE token EXEC");
-  if (spec && !exec && (!(spec->flags & CMD_WRITE) || name_is_among(spec->name, " dw.once dw.outcome dw.repeating ")))
+  if (spec && !exec &&
+      (!(command_flags(&inner, spec) & CMD_WRITE) || name_is_among(spec->name, " dw.once dw.outcome dw.repeating ")))
     return refuse(c, cmd, "DW.ONCE can be used only with a command that writes keys, or with EXEC");
   if (t->next.source && memcmp(&t->next.id, &id, sizeof id) != 0)
     return refuse(c, cmd, "the token of DW.ONCE differs from the token that DW.TOKEN set for this write");
