@@ -5,6 +5,8 @@
  *
  * A script can catch an error reply from a command. An error code that a command returns fails the whole job instead.
  * One such code means that the engine is not ready yet; the script then runs again from the beginning. */
+#include "replication/server/resp/commands/script.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -16,7 +18,6 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/large_command.h"
 #include "replication/server/resp/exec/script_cache.h"
-#include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/residency/client_region.h"
@@ -78,7 +79,8 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
       client_region_check(e->job->audit_conn, e->job->user ? user_is(e->job->user)->name : "", spec->name,
                           (dw_bytes){cmd->argv[1], cmd->argl[1]}, true))
     return resp_error(e->reply, "RESIDENCY %s", dw_last_error());
-  const key_command_fn key_command = spec->flags & CMD_SCRIPT ? NULL : edit_for_script(cmd);
+  const key_command_fn key_command =
+      command_flags(cmd, spec) & (CMD_SCRIPT | CMD_LIBRARIES) ? NULL : edit_for_script(cmd);
   if (!key_command) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
   const enum denial denial = e->job->user ? acl_check_command(user_is(e->job->user), cmd, spec) : ACL_ALLOWED;
   if (denial) return refuse(e, cmd, spec, denial);
@@ -112,34 +114,24 @@ static int step(const struct vm_task *t) {
   return write_view_step(((const struct script_run *)t)->key_command->log);
 }
 
-/* ---- EVAL ------------------------------------------------------------------------------------------ */
+/* ---- running in a job ------------------------------------------------------------------------------ */
 
-static int evaluate(struct key_command *e, const struct cmd *cmd, bool by_sha, bool read_only) {
+int script_run_in_job(struct key_command *e, struct script_run *r) {
   struct job *j = e->job;
-  long long count;
-  if (!cmd_int(cmd, 2, &count)) return resp_error(e->reply, NOT_AN_INTEGER);
-  if (count < 0) return resp_error(e->reply, "ERR Number of keys can't be negative");
-  const size_t keys = (size_t)count, room = e->room, bytes_needed = e->bytes_needed;
-  if (keys > cmd->argc - 3) return resp_error(e->reply, "ERR Number of keys can't be greater than number of args");
+  const size_t room = e->room, bytes_needed = e->bytes_needed;
   const unsigned db = e->db;
-  struct script_run r = {.task = {.keys = {keys, cmd->argv + 3, cmd->argl + 3},
-                                  .args = {cmd->argc - 3 - keys, cmd->argv + 3 + keys, cmd->argl + 3 + keys},
-                                  .proto = e->proto,
-                                  .reply = e->reply,
-                                  .began_ns = &j->scripts_began_ns,
-                                  .call = call,
-                                  .step = e->log ? step : NULL,
-                                  .permits = j->user ? permits : NULL},
-                         .text = cmd->argv[1],
-                         .n = cmd->argl[1],
-                         .by_sha = by_sha,
-                         .read_only = read_only,
-                         .pause = &j->script_pause,
-                         .key_command = e};
-  int rc = scripts_run(j->scripts, &r);
-  j->was_refused |= by_sha && !r.task.compiled;
-  e->proto = r.task.proto;
-  e->reply = r.task.reply;
+  r->task.proto = e->proto;
+  r->task.reply = e->reply;
+  r->task.began_ns = &j->scripts_began_ns;
+  r->task.call = call;
+  r->task.step = e->log ? step : NULL;
+  r->task.permits = j->user ? permits : NULL;
+  r->pause = &j->script_pause;
+  r->key_command = e;
+  int rc = scripts_run(j->scripts, r);
+  j->was_refused |= r->by_sha && !r->task.compiled;
+  e->proto = r->task.proto;
+  e->reply = r->task.reply;
   e->room = room;
   e->bytes_needed = bytes_needed;
   e->db = db; /* a SELECT in a script lasts only until the script ends */
@@ -150,6 +142,24 @@ static int evaluate(struct key_command *e, const struct cmd *cmd, bool by_sha, b
     buf_free(&j->news);
   }
   return rc;
+}
+
+const char *script_set_arguments(struct vm_task *t, const struct cmd *cmd, long long keys) {
+  const size_t n = (size_t)keys;
+  if (keys < 0) return "ERR Number of keys can't be negative";
+  if (n > cmd->argc - 3) return "ERR Number of keys can't be greater than number of args";
+  t->keys = (struct cmd){n, cmd->argv + 3, cmd->argl + 3};
+  t->args = (struct cmd){cmd->argc - 3 - n, cmd->argv + 3 + n, cmd->argl + 3 + n};
+  return NULL;
+}
+
+/* ---- EVAL ------------------------------------------------------------------------------------------ */
+
+static int evaluate(struct key_command *e, const struct cmd *cmd, bool by_sha, bool read_only) {
+  struct script_run r = {.text = cmd->argv[1], .n = cmd->argl[1], .by_sha = by_sha, .read_only = read_only};
+  long long keys;
+  const char *error = cmd_int(cmd, 2, &keys) ? script_set_arguments(&r.task, cmd, keys) : NOT_AN_INTEGER;
+  return error ? resp_error(e->reply, "%s", error) : script_run_in_job(e, &r);
 }
 
 static int eval(struct key_command *e, const struct cmd *cmd) {
@@ -244,8 +254,7 @@ static enum handled script_flush(struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled script_kill(struct conn *c, const struct cmd *cmd) {
-  if (scripts_kill(c->s->scripts)) return reply_ok(c, cmd);
-  return conn_error(c, "NOTBUSY No scripts in execution right now.");
+  return scripts_kill(c->s->scripts, false) ? reply_ok(c, cmd) : conn_error(c, NOT_BUSY);
 }
 
 static const struct subcommand script_subs[] = {

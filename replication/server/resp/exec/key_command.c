@@ -364,7 +364,8 @@ key_command_fn key_command_of(const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   if (!spec->subs) return spec->key_command;
   const struct subcommand *sub = subcommand_of(cmd, spec);
-  return sub && sub->key && arity_fits(sub->arity, cmd->argc) ? spec->key_command : NULL;
+  return sub && (sub->key || sub->rights & USES_LIBRARIES) && arity_fits(sub->arity, cmd->argc) ? spec->key_command
+                                                                                                : NULL;
 }
 
 struct cmd job_command(const struct job *j, uint32_t k) {
@@ -410,6 +411,10 @@ void job_attach(struct job *j, struct conn *c) {
   j->server = c->s;
   j->routed = c->routed;
   j->wraps = !j->array && c->current.spec->flags & CMD_WRAPS;
+  if (!j->array) {
+    const struct cmd cmd = job_command(j, 0);
+    j->libraries.needed = command_flags(&cmd, c->current.spec) & CMD_LIBRARIES;
+  }
   j->stream = &c->write_stream;
   j->scripts = c->s->scripts;
   j->channels = c->s->delivery.channels;
@@ -434,6 +439,7 @@ void job_free(struct job *j) {
   if (!j) return;
   if (j->script_pause.active) scripts_end_pause(j->scripts, &j->script_pause);
   if (j->scripts_held) scripts_reserve_reply(j->scripts, &j->scripts_held, 0);
+  if (j->libraries.needed) job_libraries_free(&j->libraries);
   for (uint32_t k = 0; j->said && k < j->count; k++) buf_free(&j->said[k]);
   free(j->said);
   free(j->two_phase);
@@ -479,6 +485,7 @@ static int run_commands(struct job *j, struct key_command *e) {
   e->job = j;
   j->news.len = 0;
   j->was_refused = false;
+  if (j->libraries.needed) job_libraries_begin_run(&j->libraries);
   e->db = j->db;
   e->sums = e->log ? &sums : NULL;
   int rc = j->array ? resp_array(e->reply, j->count) : DW_OK;
@@ -509,6 +516,7 @@ static int run_commands(struct job *j, struct key_command *e) {
 /* The log leader checks these each time, also when it takes over a worker's result. The job ends if *replied is set. */
 static int check_conditions(struct job *j, struct key_command *e, bool *replied) {
   int rc = job_watched(j, e->log);
+  if (rc == DW_OK && j->libraries.needed) rc = job_libraries_read(j, e);
   if (rc || !j->wraps) return rc;
   const struct cmd cmd = job_command(j, 0);
   e->reply->len = 0;
@@ -520,7 +528,7 @@ static int check_conditions(struct job *j, struct key_command *e, bool *replied)
 
 int job_run(struct job *j, struct key_command *e) {
   bool replied = false;
-  const int rc = e->log ? check_conditions(j, e, &replied) : DW_OK;
+  const int rc = e->log ? check_conditions(j, e, &replied) : j->libraries.needed ? job_libraries_read(j, e) : DW_OK;
   return rc || replied ? rc : run_commands(j, e);
 }
 

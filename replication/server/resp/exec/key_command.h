@@ -16,6 +16,7 @@
 #include "engine/conditional/conditional_write.h"
 #include "replication/server/resp/exec/command_context.h"
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/functions/job_libraries.h"
 #include "replication/server/resp/pubsub/message_id.h"
 
 /* Runs one command, and turns DW_WRONG_TYPE into its reply. */
@@ -46,6 +47,7 @@ struct job {
   struct scripts *scripts;   /* borrowed from the server */
   uint64_t scripts_began_ns; /* when this run's first script started; its scripts share one time limit */
   struct script_pause script_pause;
+  struct job_libraries libraries;
   size_t scripts_held;               /* bytes reserved with scripts_reserve_reply */
   struct channels *channels;         /* borrowed from the server */
   struct resp_server *server;        /* set by job_attach */

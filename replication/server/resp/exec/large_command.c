@@ -219,7 +219,10 @@ static size_t large_values(const struct conn *c, const struct job *j, bool answe
 /* Returns the union of the flags of the job's commands. */
 static unsigned flags_of(const struct job *j) {
   unsigned flags = 0;
-  for (uint32_t k = 0; k < j->count; k++) flags |= resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]])->flags;
+  for (uint32_t k = 0; k < j->count; k++) {
+    const struct cmd cmd = job_command(j, k);
+    flags |= command_flags(&cmd, resp_find(cmd.argv[0], cmd.argl[0]));
+  }
   return flags;
 }
 
@@ -227,8 +230,8 @@ bool large_job_needed(const struct conn *c, const struct job *j, size_t bytes) {
   if (c->tokens.current.source) return false; /* an idempotency token must be looked up in log order */
   const unsigned flags = flags_of(j);
   /* Scripts never run on an event loop. A script that writes runs in log order, so a conflict never repeats it.
-   * The same holds for KEYS and the like, whose conflicts could not be detected. */
-  if (flags & (CMD_SCRIPT | CMD_WALKS)) return !(flags & CMD_WRITE) && !j->watched.len;
+   * The same holds for KEYS, FUNCTION and the like, whose conflicts could not be detected. */
+  if (flags & (CMD_SCRIPT | CMD_WALKS | CMD_LIBRARIES)) return !(flags & CMD_WRITE) && !j->watched.len;
   if (c->current.large_command) return true;
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
 }

@@ -164,6 +164,11 @@ static struct dw_message failure_of(const struct pending_write *p) {
   return why;
 }
 
+static void audit_library_changes(const struct pending_write *p) {
+  const struct dw_message why = failure_of(p);
+  job_libraries_audit(p->job, p->rc, &why);
+}
+
 static void say(struct conn *c, struct pending_write *p) {
   if (p->job && p->job->two_phase) two_phase_set_reply(p);
   if (p->job && p->job->lost) { /* WATCH */
@@ -203,6 +208,7 @@ void queue_drain(struct conn *c) {
     c->queue.count--;
     c->queue.bytes -= p->counted;
     publish(c, p);
+    if (p->job && p->job->libraries.audit_events.len) audit_library_changes(p);
     if (!c->closing) say(c, p);
     if (p->job && p->job->merged_bytes && !c->closing) {
       struct dw_message why;

@@ -11,7 +11,7 @@
 #include "replication/server/resp/lua/vm.h"
 
 /* Fixed slots at the bottom of the main Lua thread's stack. */
-enum { AT_GLOBALS = 1, AT_COMPILED, AT_HANDLER };
+enum { AT_GLOBALS = 1, AT_LOAD_GLOBALS, AT_COMPILED, AT_LIBRARIES, AT_HANDLER };
 
 struct vm {
   lua_State *L;
@@ -30,6 +30,7 @@ struct vm {
   unsigned short random[3];
   enum resp_proto sees; /* the protocol chosen with redis.setresp */
   unsigned logged;      /* lines logged so far */
+  int callbacks;        /* while a library loads: the registry's reference to its table of functions; otherwise 0 */
 };
 
 /* ---- limits.c ---- */
@@ -48,7 +49,8 @@ void strings_check_layout(lua_State *); /* stops the script if Lua's internal st
 
 /* ---- sandbox.c ---- */
 
-void sandbox_open(lua_State *); /* pushes the real globals table */
+void sandbox_open(lua_State *);                /* pushes the real globals, and those of a library that is loading */
+void sandbox_use_globals(lua_State *, int at); /* makes scripts see the table in this slot of the stack */
 int sandbox_load(lua_State *, const char *text, size_t n,
                  const char *name); /* like luaL_loadbuffer, but rejects bytecode */
 
@@ -62,7 +64,16 @@ union float_bits {
 };
 
 extern const luaL_Reg pattern_functions[], msgpack_functions[], struct_functions[];
-void redis_open(lua_State *); /* pushes the `redis` table */
+void redis_open(lua_State *);                   /* pushes the `redis` table */
+void redis_open_for_loading(lua_State *);       /* pushes the one that a library sees while it loads */
+int redis_raise(lua_State *, const char *text); /* raises an error with the code ERR */
+
+/* ---- register.c ---- */
+
+int register_function(lua_State *);
+/* Runs the task's library and pushes a table of its functions by name. If that fails, writes an error reply and returns
+ * false. */
+bool register_library(lua_State *);
 
 /* ---- convert.c ---- */
 

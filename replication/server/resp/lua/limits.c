@@ -85,9 +85,11 @@ void limits_begin(struct vm *vm) {
 
 int vm_check_interrupt(const struct vm_task *t) {
   if (atomic_load_explicit(&t->killed, memory_order_relaxed))
-    return dw_fail(DW_INVALID, "Script killed by user with SCRIPT KILL... nothing was done");
+    return dw_fail(DW_INVALID, "Script killed by user with %s KILL... nothing was done",
+                   t->kind == VM_SCRIPT ? "SCRIPT" : "FUNCTION");
   if (coarse_ns() <= *t->began_ns + t->timeout_ms * 1000000ull) return t->step ? t->step(t) : DW_OK;
-  return dw_fail(DW_INVALID, "nothing was done: the script ran for more than %u ms (--script-timeout)", t->timeout_ms);
+  return dw_fail(DW_INVALID, "%snothing was done: the script ran for more than %u ms (--script-timeout)",
+                 t->kind == VM_LOAD_LIBRARY ? "FUNCTION LOAD timeout: " : "", t->timeout_ms);
 }
 
 void limits_check(void) {

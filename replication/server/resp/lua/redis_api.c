@@ -15,7 +15,7 @@ static int push_error(lua_State *L, const char *text) {
   return 1;
 }
 
-static int raise_error(lua_State *L, const char *text) {
+int redis_raise(lua_State *L, const char *text) {
   push_error(L, text);
   return lua_error(L);
 }
@@ -63,6 +63,7 @@ static bool command(lua_State *L) {
   const int rc = vm->task->call(vm->task, &cmd, vm->sees, limits_require_memory(cmd_bytes(&cmd)), &vm->answer);
   limits_require_memory(0);
   if (rc) limits_stop(rc);
+  lua_settop(L, 0); /* the arguments may have filled the stack */
   convert_to_lua(L, &vm->answer);
   return vm->answer.data[0] != '-';
 }
@@ -81,7 +82,8 @@ static int acl_check_cmd(lua_State *L) {
   const uint8_t *argv[FEW_WORDS];
   size_t argl[FEW_WORDS];
   struct cmd cmd = {0, argv, argl};
-  if (task->permits && !take_words(L, &cmd)) return lua_error(L);
+  if (!take_words(L, &cmd)) return lua_error(L);
+  if (!resp_find(cmd.argv[0], cmd.argl[0])) return redis_raise(L, "Invalid command passed to server.acl_check_cmd()");
   lua_pushboolean(L, !task->permits || task->permits(task, &cmd));
   return 1;
 }
@@ -112,7 +114,7 @@ static int error_reply(lua_State *L) {
 static int sha1hex(lua_State *L) {
   char sha[SHA_DIGITS + 1];
   size_t n;
-  if (lua_gettop(L) != 1) return raise_error(L, "wrong number of arguments");
+  if (lua_gettop(L) != 1) return redis_raise(L, "wrong number of arguments");
   const char *text = lua_tolstring(L, 1, &n);
   vm_sha(text ? text : "", n, sha);
   lua_pushstring(L, sha);
@@ -120,9 +122,9 @@ static int sha1hex(lua_State *L) {
 }
 
 static int setresp(lua_State *L) {
-  if (lua_gettop(L) != 1) return raise_error(L, "redis.setresp() requires one argument.");
+  if (lua_gettop(L) != 1) return redis_raise(L, "redis.setresp() requires one argument.");
   const lua_Number version = lua_tonumber(L, 1);
-  if (version != 2 && version != 3) return raise_error(L, "RESP version must be 2 or 3.");
+  if (version != 2 && version != 3) return redis_raise(L, "RESP version must be 2 or 3.");
   vm_running()->sees = version == 2 ? RESP2 : RESP3;
   return 0;
 }
@@ -131,10 +133,10 @@ static int log_line(lua_State *L) {
   static const dw_log_level levels[] = {DW_LOG_DEBUG, DW_LOG_DEBUG, DW_LOG_INFO, DW_LOG_WARN};
   struct vm *vm = vm_running();
   char line[300] = "";
-  if (lua_gettop(L) < 2) return raise_error(L, "redis.log() requires two arguments or more.");
-  if (!lua_isnumber(L, 1)) return raise_error(L, "First argument must be a number (log level).");
+  if (lua_gettop(L) < 2) return redis_raise(L, "redis.log() requires two arguments or more.");
+  if (!lua_isnumber(L, 1)) return redis_raise(L, "First argument must be a number (log level).");
   const lua_Integer level = lua_tointeger(L, 1);
-  if (level < 0 || level > 3) return raise_error(L, "Invalid debug level.");
+  if (level < 0 || level > 3) return redis_raise(L, "Invalid debug level.");
   if (vm->logged > LOG_LINES) return 0;
   size_t n = 0;
   for (int i = 2; i <= lua_gettop(L) && n < sizeof line; i++)
@@ -150,7 +152,7 @@ enum { REPL_NONE, REPL_AOF, REPL_REPLICA, REPL_ALL };
 static int set_repl(lua_State *L) {
   return lua_tointeger(L, 1) == REPL_ALL
              ? 0
-             : raise_error(L, "redis.set_repl accepts only redis.REPL_ALL, because every write is replicated");
+             : redis_raise(L, "redis.set_repl accepts only redis.REPL_ALL, because every write is replicated");
 }
 
 static int yes(lua_State *L) {
@@ -163,6 +165,34 @@ static int nothing(lua_State *L) {
   return 0;
 }
 
+struct constant {
+  const char *name;
+  int value;
+};
+
+static void set_constants(lua_State *L, const struct constant *c) {
+  for (; c->name; c++) {
+    lua_pushinteger(L, c->value);
+    lua_setfield(L, -2, c->name);
+  }
+}
+
+/* Pushes a table with the functions, and with all that both `redis` tables have. */
+static void open_table(lua_State *L, const luaL_Reg *functions) {
+  static const struct constant constants[] = {
+      {"LOG_DEBUG", 0}, {"LOG_VERBOSE", 1}, {"LOG_NOTICE", 2}, {"LOG_WARNING", 3}, {"REDIS_VERSION_NUM", 0x070000},
+      {NULL, 0}};
+  lua_newtable(L);
+  luaL_register(L, NULL, functions);
+  set_constants(L, constants);
+  lua_pushcfunction(L, log_line);
+  lua_setfield(L, -2, "log");
+  lua_pushliteral(L, "7.0.0");
+  lua_setfield(L, -2, "REDIS_VERSION");
+  lua_pushliteral(L, "dabbawal");
+  lua_setfield(L, -2, "SERVER_NAME");
+}
+
 void redis_open(lua_State *L) {
   static const luaL_Reg functions[] = {{"call", call},
                                        {"pcall", protected_call},
@@ -170,32 +200,19 @@ void redis_open(lua_State *L) {
                                        {"error_reply", error_reply},
                                        {"sha1hex", sha1hex},
                                        {"setresp", setresp},
-                                       {"log", log_line},
                                        {"set_repl", set_repl},
                                        {"replicate_commands", yes},
                                        {"acl_check_cmd", acl_check_cmd},
                                        {"breakpoint", nothing},
                                        {"debug", nothing},
                                        {NULL, NULL}};
-  static const struct {
-    const char *name;
-    int value;
-  } numbers[] = {{"LOG_DEBUG", 0},
-                 {"LOG_VERBOSE", 1},
-                 {"LOG_NOTICE", 2},
-                 {"LOG_WARNING", 3},
-                 {"REPL_NONE", REPL_NONE},
-                 {"REPL_AOF", REPL_AOF},
-                 {"REPL_SLAVE", REPL_REPLICA},
-                 {"REPL_REPLICA", REPL_REPLICA},
-                 {"REPL_ALL", REPL_ALL},
-                 {"REDIS_VERSION_NUM", 0x070000}};
-  lua_newtable(L);
-  luaL_register(L, NULL, functions);
-  for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
-    lua_pushinteger(L, numbers[i].value);
-    lua_setfield(L, -2, numbers[i].name);
-  }
-  lua_pushliteral(L, "7.0.0");
-  lua_setfield(L, -2, "REDIS_VERSION");
+  static const struct constant constants[] = {{"REPL_NONE", REPL_NONE},     {"REPL_AOF", REPL_AOF},
+                                              {"REPL_SLAVE", REPL_REPLICA}, {"REPL_REPLICA", REPL_REPLICA},
+                                              {"REPL_ALL", REPL_ALL},       {NULL, 0}};
+  open_table(L, functions);
+  set_constants(L, constants);
+}
+
+void redis_open_for_loading(lua_State *L) {
+  open_table(L, (const luaL_Reg[]){{"register_function", register_function}, {NULL, NULL}});
 }

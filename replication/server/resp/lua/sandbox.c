@@ -10,6 +10,7 @@
 #include <lua-bitop.h>
 #include <lua-cjson.h>
 #include <lualib.h>
+#include <time.h>
 
 #define PIECE_BYTES 256u /* source bytes between two limit checks; the parser is quadratic in places */
 
@@ -137,6 +138,14 @@ static int load_string(lua_State *L) {
 
 /* ---- setting up ------------------------------------------------------------------------------------ */
 
+/* The only function of the `os` library. It counts the CPU time of this thread, because others run beside it. */
+static int os_clock(lua_State *L) {
+  struct timespec t = {0};
+  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+  lua_pushnumber(L, (lua_Number)t.tv_sec + (lua_Number)t.tv_nsec / 1e9);
+  return 1;
+}
+
 static const struct change {
   const char *library, *name;
   lua_CFunction guard; /* NULL: remove the function */
@@ -194,6 +203,7 @@ static void open_libraries(lua_State *L) {
   luaL_register(L, "string", pattern_functions);
   luaL_register(L, "cmsgpack", msgpack_functions);
   luaL_register(L, "struct", struct_functions);
+  luaL_register(L, "os", (const luaL_Reg[]){{"clock", os_clock}, {NULL, NULL}});
   for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) apply(L, &changes[i]);
   lua_getglobal(L, "pairs"); /* holds its own reference to `next` */
   lua_getglobal(L, "next");
@@ -211,6 +221,27 @@ static void hide_strings_metatable(lua_State *L) {
   lua_pop(L, 2);
 }
 
+/* Makes it an error to read a missing field of the table on top of the stack. */
+static void refuse_missing(lua_State *L) {
+  lua_pushcfunction(L, refuse_global);
+  convert_wrap(L, "__index");
+  lua_setmetatable(L, -2);
+}
+
+/* Valkey calls the `redis` table `server`. The globals are on top of the stack. */
+static void finish_globals(lua_State *L) {
+  lua_getfield(L, -1, "redis");
+  lua_setfield(L, -2, "server");
+  refuse_missing(L);
+}
+
+void sandbox_use_globals(lua_State *L, int at) {
+  lua_getmetatable(L, LUA_GLOBALSINDEX);
+  lua_pushvalue(L, at);
+  lua_setfield(L, -2, "__index");
+  lua_pop(L, 1);
+}
+
 void sandbox_open(lua_State *L) {
   open_libraries(L);
   lua_pushvalue(L, LUA_GLOBALSINDEX);
@@ -219,9 +250,12 @@ void sandbox_open(lua_State *L) {
     lua_setfield(L, AT_GLOBALS, lua_tostring(L, -2));
   }
   hide_strings_metatable(L);
-  lua_pushcfunction(L, refuse_global);
-  convert_wrap(L, "__index");
-  lua_setmetatable(L, AT_GLOBALS);
+  finish_globals(L);
   lua_getglobal(L, "_G");
   lua_replace(L, LUA_GLOBALSINDEX);
+  redis_open_for_loading(L);
+  refuse_missing(L);
+  make_proxy(L);
+  convert_wrap(L, "redis");
+  finish_globals(L);
 }

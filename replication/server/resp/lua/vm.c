@@ -26,9 +26,10 @@ static int describe_error(lua_State *L) {
   }
   bool known = lua_getstack(L, 1, &at) && lua_getinfo(L, "Sl", &at);
   if (known && *at.what == 'C') known = lua_getstack(L, 2, &at) && lua_getinfo(L, "Sl", &at);
-  if (known)
-    lua_pushfstring(L, "%s script: %s, on %s:%d.", lua_tostring(L, -1), vm_running()->task->sha, at.source,
-                    at.currentline);
+  if (!known) return 1;
+  const struct vm_task *t = vm_running()->task;
+  lua_pushlstring(L, t->function ? t->function : t->sha, t->function ? t->function_n : SHA_DIGITS);
+  lua_pushfstring(L, "%s script: %s, on %s:%d.", lua_tostring(L, -2), lua_tostring(L, -1), at.source, at.currentline);
   return 1;
 }
 
@@ -37,7 +38,8 @@ static void open_state(struct vm *vm) {
   if (rc) limits_stop(rc);
   vm->L = limits_new_state(vm);
   sandbox_open(vm->L);
-  lua_newtable(vm->L);
+  lua_newtable(vm->L); /* AT_COMPILED */
+  lua_newtable(vm->L); /* AT_LIBRARIES */
   lua_pushcfunction(vm->L, describe_error);
 }
 
@@ -54,13 +56,41 @@ static bool push_script(lua_State *L, const struct vm_task *t) {
   return true;
 }
 
-static void set_list(lua_State *L, const char *name, const struct cmd *words) {
+/* Pushes the functions of the task's library. If it does not load, writes an error reply and returns false. */
+static bool push_library(lua_State *L, const struct vm_task *t) {
+  lua_getfield(L, AT_LIBRARIES, t->sha);
+  if (t->kind == VM_CALL_FUNCTION && !lua_isnil(L, -1)) return true;
+  if (!register_library(L)) return false;
+  lua_pushvalue(L, -1);
+  lua_setfield(L, AT_LIBRARIES, t->sha);
+  return true;
+}
+
+static void push_list(lua_State *L, const struct cmd *words) {
   lua_createtable(L, (int)words->argc, 0);
   for (size_t i = 0; i < words->argc; i++) {
     lua_pushlstring(L, (const char *)words->argv[i], words->argl[i]);
     lua_rawseti(L, -2, (int)i + 1);
   }
-  lua_setfield(L, AT_GLOBALS, name);
+}
+
+/* A script gets its keys and arguments as globals, and a function as parameters. A function must not see those of an
+ * earlier script. Returns the number of parameters. */
+static int pass_arguments(lua_State *L, const struct vm_task *t) {
+  const bool is_function = t->kind == VM_CALL_FUNCTION;
+  if (is_function) {
+    lua_pushlstring(L, t->function, t->function_n);
+    lua_rawget(L, -2);
+  }
+  push_list(L, &t->keys);
+  push_list(L, &t->args);
+  if (is_function) {
+    lua_pushnil(L);
+    lua_pushnil(L);
+  }
+  lua_setfield(L, AT_GLOBALS, "ARGV");
+  lua_setfield(L, AT_GLOBALS, "KEYS");
+  return is_function ? 2 : 0;
 }
 
 static void call_script(struct vm *vm) {
@@ -68,10 +98,7 @@ static void call_script(struct vm *vm) {
   vm->seed = hash64(&vm->seed, sizeof vm->seed);
   memcpy(vm->random, &vm->seed, sizeof vm->random);
   vm->sees = RESP2;
-  vm->logged = 0;
-  set_list(L, "KEYS", &vm->task->keys);
-  set_list(L, "ARGV", &vm->task->args);
-  const int status = lua_pcall(L, 0, 1, AT_HANDLER);
+  const int status = lua_pcall(L, pass_arguments(L, vm->task), 1, AT_HANDLER);
   if (status == 0)
     convert_to_reply(L);
   else if (status == LUA_ERRRUN)
@@ -84,8 +111,10 @@ static int run(struct vm *vm) {
   if (_setjmp(vm->stop)) return vm->rc;
   limits_begin(vm);
   if (!vm->L) open_state(vm);
-  vm->task->compiled = push_script(vm->L, vm->task);
-  if (vm->task->compiled && !vm->task->compiles_only) call_script(vm);
+  struct vm_task *t = vm->task;
+  vm->logged = 0;
+  t->compiled = t->kind == VM_SCRIPT ? push_script(vm->L, t) : push_library(vm->L, t);
+  if (t->compiled && !t->compiles_only && t->kind != VM_LOAD_LIBRARY) call_script(vm);
   lua_settop(vm->L, AT_HANDLER);
   return DW_OK;
 }

@@ -1,11 +1,12 @@
 /* A Lua interpreter for client scripts. It knows nothing about keys or connections: it sends commands through `call`
- * and receives RESP replies. It caches compiled scripts, and keeps no other state that a later script could see.
- * Only one thread at a time may use an interpreter.
+ * and receives RESP replies. It caches compiled scripts, and loaded libraries, and keeps no other state that a later
+ * script could see. Only one thread at a time may use an interpreter.
  *
  *   vm.c         compiling and running         limits.c   time, memory and stack limits
  *   sandbox.c    what a script can access      pattern.c  interruptible pattern matching
  *   redis_api.c  the `redis` table             convert.c  replies to Lua values and back
- *   strings.c    hashing of long strings       vm_stub.c  replaces all of these in a build without Lua */
+ *   strings.c    hashing of long strings       register.c loading a library of functions
+ *   vm_stub.c    replaces all of these in a build without Lua */
 #ifndef DW_RESP_LUA_VM_H
 #define DW_RESP_LUA_VM_H
 
@@ -19,11 +20,21 @@
 
 struct vm;
 
+enum vm_kind {
+  VM_SCRIPT,
+  VM_LOAD_LIBRARY, /* runs a library's code; it has no reply if that succeeds */
+  VM_CALL_FUNCTION /* `sha` and `body` are those of the function's library */
+};
+
 struct vm_task {
+  enum vm_kind kind;
   char sha[SHA_DIGITS + 1]; /* of the script */
   const uint8_t *body;      /* the source; compiled only if `sha` is not cached */
   size_t body_n;
   bool compiles_only;
+  struct buf *record;   /* VM_LOAD_LIBRARY appends each function with function_append (functions/library.h) */
+  const char *function; /* the name for VM_CALL_FUNCTION, as it was registered */
+  size_t function_n;
   struct cmd keys, args;
   enum resp_proto proto;
   struct buf *reply; /* the script's reply is appended here */
@@ -41,7 +52,7 @@ struct vm_task {
   bool (*permits)(struct vm_task *, const struct cmd *); /* ACL check; NULL allows everything */
   void (*log)(struct vm_task *, dw_log_level, const char *line);
 
-  bool compiled; /* output: the script compiled successfully */
+  bool compiled; /* output: the script has compiled, or the library has loaded */
 };
 
 void vm_sha(const void *, size_t n, char sha[SHA_DIGITS + 1]);

@@ -30,7 +30,7 @@ static bool may_come(const struct conn *c, int rc) {
 }
 
 static bool requires_format_2(const struct conn *c, const struct cmd *cmd) {
-  if (c->db || resp_find(cmd->argv[0], cmd->argl[0])->flags & CMD_FORMAT_2) return true;
+  if (c->db || command_flags(cmd, resp_find(cmd->argv[0], cmd->argl[0])) & CMD_FORMAT_2) return true;
   if (cmd_is(cmd, 0, "set")) return value_options(cmd, true).expiry_arg.at != 0;
   if (cmd_is(cmd, 0, "getex")) return value_options(cmd, false).expiry_arg.at != 0;
   if (cmd_is(cmd, 0, "copy")) return names_other_database(cmd, 3);
