@@ -15,6 +15,7 @@
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/export/export_format.h"
+#include "replication/cli/export/export_libraries.h"
 #include "replication/cli/feed/feed_client.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_progress.h"
@@ -129,8 +130,9 @@ struct export {
 static int open_source(struct export *x, const char *dir, const char *address, const char *prefix) {
   dw_feed_options options = {.flags = DW_FEED_SNAPSHOT_ONLY, .prefix = {prefix, strlen(prefix)}};
   if (address && x->strong) options.read.consistency = DW_STRONG;
-  if (address) return feed_client_open(address, &options, &x->client);
-  int rc = cli_open_read_only(dir, &x->engine);
+  int rc = address ? feed_client_open(address, NULL, &x->client) : cli_open_read_only(dir, &x->engine);
+  if (rc == DW_OK && !*prefix) rc = export_libraries(x->client, x->engine, x->strong, &x->writer);
+  if (rc == DW_OK && address) return feed_client_open_feed(x->client, &options, FEED_PATIENCE_MS);
   if (rc || (rc = dw_feed_open(x->engine, &options, &x->feed)) != DW_CORRUPT) return rc;
   /* A damaged directory may be the last copy of the data. */
   cli_wrong("export", "warning: %s", dw_last_error());

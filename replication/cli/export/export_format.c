@@ -64,6 +64,7 @@ int export_write(struct export_writer *w, const dw_change *c) {
 
 void export_writer_free(struct export_writer *w) {
   buf_free(&w->out);
+  buf_free(&w->libraries);
   buf_free(&w->key);
   buf_free(&w->scratch);
   buf_free(&w->command.bytes);

@@ -96,7 +96,13 @@ static int begin_resp(struct export_writer *w, const dw_change *c) {
   (void)c;
   w->command = (struct load_command){.send = append, .arg = &w->out};
   w->value.command = &w->command;
-  return write_command(w, "ECHO", "dabbawal-export-begin");
+  const int rc = write_command(w, "ECHO", "dabbawal-export-begin");
+  if (rc || !w->libraries.len) return rc;
+  load_command_word(&w->command, "FUNCTION");
+  load_command_word(&w->command, "RESTORE");
+  load_command_add(&w->command, buf_slice(&w->libraries));
+  load_command_word(&w->command, "REPLACE");
+  return load_command_send(&w->command);
 }
 
 /* Ending in database 0 lets exports be concatenated. An export of only that database has no SELECT, which Redis Cluster

@@ -37,6 +37,7 @@ int feed_client_dropped(const struct feed_client *, dw_dropped *);
  * the primary gives DW_READ_ONLY for a write. The text of the reply is valid until the next call; `text` may be NULL.
  */
 int feed_client_call(struct feed_client *, const char *const *words, unsigned timeout_ms, dw_bytes *text);
-const struct resp_reader *feed_client_reply(const struct feed_client *); /* of the last successful call */
+const struct resp_reader *
+feed_client_reply(const struct feed_client *); /* of the last call; NULL if none has arrived */
 
 #endif
