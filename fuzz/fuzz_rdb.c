@@ -1,10 +1,12 @@
 /* The payload of RESTORE. If the reader accepts a collection, then it also accepts what the writer makes of it, writing
  * that again gives the same bytes, and the collection can be turned into commands.
- * Input: an RDB type and a value. It is read both as Redis's and as Valkey's. */
+ * Input: an RDB type and a value. It is read both as Redis's and as Valkey's, and as libraries of functions. */
+#include "engine/collections/encoding.h"
 #include "fuzz/support/fuzz.h"
 #include "replication/cli/load/load_value.h"
 #include "replication/server/rdb/payload.h"
 #include "replication/server/rdb/writer.h"
+#include "replication/server/resp/functions/library_store.h"
 
 static const struct slice key = {(const uint8_t *)"k", 1};
 
@@ -50,7 +52,23 @@ static void check(const uint8_t *data, size_t size, uint8_t version) {
   buf_free(&second.out);
 }
 
+/* Reads the input as the payload of FUNCTION RESTORE, and as a stored library. */
+static void check_libraries(struct slice input) {
+  struct buf code = {0};
+  struct slice name;
+  struct library *library = NULL;
+  struct library_set *set = NULL;
+  for (struct slice rest = input; library_payload_next(&rest, &code) == DW_OK;)
+    if (library_parse_header(buf_slice(&code), &name) == DW_OK) CHECK(name.n && library_body(buf_slice(&code)).n);
+  if (library_create((char[SHA_DIGITS]){0}, input, &library) == DW_OK && library_set_create(&library, 1, &set) == DW_OK)
+    CHECK(library_set_find(set, library->name) == library && set->function_count == library->function_count);
+  library_set_release(set);
+  library_release(library);
+  buf_free(&code);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+  check_libraries((struct slice){data, size});
   check(data, size, 14);
   if (size && data[0] >= 22) check(data, size, 80);
   return 0;

@@ -13,7 +13,7 @@ from node import ReleaseNode
 from nodes import dabbawal, execute
 from old_release import build_release
 from processes import Processes, await_
-from scenes import BUILD, SOURCE, skip
+from scenes import BUILD, SOURCE, has_lua, skip
 
 
 def tokens_and_reservations(processes, old):
@@ -51,6 +51,20 @@ def tokens_and_reservations(processes, old):
     b.expect("7", f"DW.CANCEL {third}", "GET seats")
     b.expect("40", "GET balance")
     b.expect("1", "GET later")
+
+
+def libraries(processes, old):
+    a = ReleaseNode(processes, "loads").run(BUILD)
+    b = ReleaseNode(processes, "keeps").run(old, a)
+    a.expect("OK", "DW.UPGRADE FINISH")
+    a.call("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return 7 end)")
+    a.expect("OK", "SET after 1")  # the checksum covers only keys
+    b.await_equal(a)
+    a.kill()
+    b.expect("OK", "DW.PROMOTE FORCE", "FLUSHALL")
+    assert "unknown command" in b.ask("FCALL", "f", 0)
+    b.kill()
+    b.run(BUILD).expect("7", "FCALL f 0")
 
 
 def refuses_directory(node, old, *reasons):
@@ -132,6 +146,8 @@ with Processes("mixed") as running:
         skip("this copy has no history, so nodes of release 3a33994 were not tried")
         sys.exit(0)
     tokens_and_reservations(running, old_programs)
+    if has_lua():
+        libraries(running, old_programs)
     required_features(running, old_programs)
     collections(running, old_programs)
     subprocess.run([sys.executable, f"{SOURCE}/tests/clients/users_test.py", SOURCE, BUILD, f"--older-bin={old_programs}"], check=True)

@@ -155,7 +155,7 @@ static void server_end(struct resp_server *s) {
   delivery_stop(s);
   notifications_stop(s);
   atomic_store(&s->stop, true);
-  if (s->scripts) scripts_kill(s->scripts);
+  if (s->scripts) scripts_kill(s->scripts, false), scripts_kill(s->scripts, true);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
   for (unsigned i = 0; i < s->loop_count; i++) loop_end(s->loops[i]);
   io_pool_free(s->io);

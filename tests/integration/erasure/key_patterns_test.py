@@ -21,6 +21,7 @@ REFUSED = [
     "dw.link resume in", "dw.link remove in", "dw.link pull x", "dw.backup begin", "dw.force commit 1", "dw.force abort 1",
     "dw.force forget 1", "dw.merge stopwaiting other", "dw.merge unlink {}", "dw.merge relink {}", "dw.merge replace other 0000000000000001",
     "dw.merge confirmstarts off",
+    "function load x", "function delete x", "function flush", "function restore x",
     "flushall", "flushdb", "dbsize", "dw.checksum",
 ]
 
@@ -29,7 +30,7 @@ FILTERED = [
     "keys *", "scan 0", "randomkey", "dw.digest 0 - - 100 list", "dw.feed open snapshot", "dw.feed read", "dw.prepared", "slowlog get",
     "dw.conflicts list", "dw.status", "info everything", "client list", "dw.diverged", "dw.compliance", "dw.erase list",
     "dw.feed consumers", "dw.link list", "dw.merge list", "dw.merge status", "dw.resolver list", "dw.policy list", "dw.policy reads",
-    "dw.residency list", "memory doctor",
+    "dw.residency list", "memory doctor", "function stats",
 ]
 
 # These find their keys while they run, and check them then. Their features' tests cover that.
@@ -46,7 +47,7 @@ NO_KEYS = """
     config|resetstat config|rewrite config|set discard dw.anchors dw.booked dw.bulk dw.cluster|set dw.config|reload dw.config|reset
     dw.config|set dw.config|show dw.declarecopy dw.drill|end dw.drill|isolate dw.drill|restore dw.drill|start dw.drill|verdict
     dw.erase|status dw.erasuremark dw.feed|ack dw.feed|close dw.feed|create dw.feed|remove
-    dw.follow dw.forget dw.goon dw.group dw.hold dw.keys dw.lsn
+    dw.follow dw.forget dw.goon dw.group dw.hold dw.keys dw.lsn function|dump function|kill function|list
     dw.member|add dw.member|list dw.member|remove dw.member|set dw.merge|name dw.mode dw.outcome dw.promote dw.read dw.readpoint
     dw.rejoin dw.repeating dw.replayed dw.residency|check dw.residency|forget dw.routed dw.token dw.upgrade dw.wait echo hello
     latency|doctor latency|graph latency|histogram latency|history latency|latest latency|reset memory|malloc-stats memory|purge

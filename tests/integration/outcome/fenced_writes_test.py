@@ -18,6 +18,7 @@ from scenes import play
 
 LATER_S, LATER_MS = 4000000000, 4000000000000
 SCRIPT = "redis.call('SET',KEYS[1],'v')"
+LIBRARY = "#!lua name=l\nredis.register_function('f', function(keys) redis.call('SET', keys[1], 'v') end)"
 
 # Each command gets keys of its own: @ is followed by a letter that selects the value in FILL. Other letters are free keys.
 FILL = {"@s": "SET @s 1 EX 9000", "@h": "HSET @h f 1", "@l": "RPUSH @l 1 2", "@S": "SADD @S a b", "@z": "ZADD @z 1 a 2 b",
@@ -27,6 +28,7 @@ KEY_WRITES = f"""
     INCR @s|DECR @s|INCRBY @s 2|DECRBY @s 2|INCRBYFLOAT @s 0.5|DEL @s|UNLINK @s|RENAME @s @n|RENAMENX @s @n|COPY @s @n|MOVE @s 1
     EXPIRE @s 8000|PEXPIRE @s 8000000|EXPIREAT @s {LATER_S}|PEXPIREAT @s {LATER_MS}|PERSIST @s|GETEX @s PERSIST|RESTORE @n 0 $dump
     EVAL {SCRIPT} 1 @n|EVALSHA $script 1 @n|MULTI; SET @n v; INCR @s; EXEC|DW.ONCE $token INCR @s|DW.REPLAYED $token|DW.OUTCOME $token
+    FCALL $function 1 @n
     SETBIT @s 20 1|BITOP NOT @n @s|BITFIELD @s SET u8 8 5|DW.UNLESSERASED $mark INCR @s
     HSET @h g 1|HMSET @h g 1|HSETNX @h g 1|HINCRBY @h f 1|HINCRBYFLOAT @h f 0.5|HDEL @h f
     SADD @S c|SMOVE @S @n a|SPOP @S|SINTERSTORE @n @S|SUNIONSTORE @n @S|SDIFFSTORE @n @S|SREM @S a
@@ -51,6 +53,7 @@ ONE_AT_A_TIME = """
     DW.RESIDENCY SET ARCHIVE file:///backups eu|DW.RESIDENCY REMOVE ARCHIVE file:///backups
     DW.FEED CREATE reader|DW.FEED ACK reader $position|DW.FEED REMOVE reader|DW.GOON|DW.KEYS ROTATE DATA
     DW.MEMBER SET 3 PRIORITY 77|DW.MEMBER ADD $unused|DW.MEMBER REMOVE $unused|DW.CLUSTER SET REGION-TIMEOUT 9s
+    FUNCTION LOAD REPLACE $code|FUNCTION RESTORE $libraries REPLACE|FUNCTION DELETE $library|FUNCTION FLUSH
     DW.ERASE KEY @s|DW.ERASE PREFIX @s
 """
 UNLINK, RELINK = "DW.MERGE UNLINK both:", "DW.MERGE RELINK both:"
@@ -115,6 +118,8 @@ class Cluster:
             self.call("DW.COMMIT", token)
         makers = {"$prepared": self.prepare, "$dump": lambda: self.call("DUMP", "ready"), "$unused": lambda: self.unused,
                   "$script": lambda: self.call("SCRIPT", "LOAD", SCRIPT), "$cluster": lambda: self.primary.status()["cluster_id"],
+                  "$code": lambda: LIBRARY, "$library": lambda: self.call("FUNCTION", "LOAD", "REPLACE", LIBRARY),
+                  "$function": lambda: self.value_of("$library") and "f", "$libraries": lambda: self.call("FUNCTION", "DUMP"),
                   "$conflict": self.conflict, "$position": self.position, "$mark": lambda: self.call("DW.ERASUREMARK")}
         return token or makers[word]()
 

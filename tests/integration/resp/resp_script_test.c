@@ -256,7 +256,7 @@ START_TEST(test_a_script_leaves_nothing_to_the_next) {
   " end walk(_G) walk(getmetatable('')) return n"
   answers(WALK("n = n + 1 pcall(function() t[1] = 1 end) pcall(rawset, t, 1, 1) pcall(table.insert, t, 1) "
                "pcall(setmetatable, t, {__index = {1}})"),
-          ":13\r\n");
+          ":14\r\n");
   answers(WALK("if select(2, pcall(function() return t[1] end)) == 1 then n = n + 1 end"), ":0\r\n");
   answers("cjson.encode_number_precision(2) return cjson.encode(1.2345)", "\n1.2\r");
   answers("return cjson.encode(1.2345)", "1.2345");
@@ -275,8 +275,8 @@ START_TEST(test_there_is_no_bytecode_and_no_way_out) {
   answers(
       "local t = {} for k in pairs(_G) do t[#t + 1] = k end table.sort(t) return table.concat(t, ' ')",
       "\nARGV KEYS _G _VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo getmetatable ipairs "
-      "loadstring math next pairs pcall rawequal rawget rawset redis select setmetatable string struct table tonumber "
-      "tostring type unpack xpcall\r");
+      "loadstring math next os pairs pcall rawequal rawget rawset redis select server setmetatable string struct table "
+      "tonumber tostring type unpack xpcall\r");
 }
 END_TEST
 

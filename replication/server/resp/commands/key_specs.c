@@ -27,7 +27,7 @@ static const struct {
      NULL},
     {" getdel ", "RW access delete", NULL},
     {" set bitfield ", READS_AND_UPDATES " variable_flags", NULL},
-    {" eval evalsha ", READS_AND_UPDATES, NULL},
+    {" eval evalsha fcall ", READS_AND_UPDATES, NULL},
     {" rename ", "RW access delete", "OW update"},
     {" renamenx ", "RW access delete", "OW insert"},
     {" copy sort ", "RO access", "OW update"},

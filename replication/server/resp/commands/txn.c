@@ -122,7 +122,9 @@ static struct job *job_from_queue(const struct conn *c, struct queue_summary *f)
     const struct cmd cmd = {argc, j->argv + j->begin[j->count], j->argl + j->begin[j->count]};
     const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
     const bool has_keys = spec->subs ? key_command_of(&cmd) : spec->key_command;
-    f->writes |= spec->flags & CMD_WRITE;
+    const unsigned flags = command_flags(&cmd, spec);
+    f->writes |= flags & CMD_WRITE;
+    j->libraries.needed |= flags & CMD_LIBRARIES;
     f->publishes |= cmd_is(&cmd, 0, "publish") || cmd_is(&cmd, 0, "spublish");
     f->others |= !has_keys;
     const enum upgrade_need need = format_upgrade_need(c, &cmd);
