@@ -20,7 +20,8 @@ static const struct rule {
     {"hello", NULL, TO_ANY, SETS_PROTOCOL},
     {"select", NULL, TO_ANY, SETS_DATABASE},
     {"client", "setname", TO_ANY, SETS_NAME},
-    {"client", "setinfo", TO_ANY, NO_EFFECT},
+    {"client", "setinfo", TO_ANY, SETS_LIBRARY},
+    {"client", "capa", TO_ANY, NO_EFFECT},
     {"dw.mode", NULL, TO_ANY, SETS_MODE},
     {"dw.bulk", NULL, TO_ANY, SETS_BULK},
     {"reset", NULL, TO_ANY, RESETS},
@@ -28,6 +29,7 @@ static const struct rule {
     {"dw.read", NULL, TO_ROUTER, SETS_READ_LEVEL},
     {"quit", NULL, TO_ROUTER, QUITS},
     {"wait", NULL, TO_PRIMARY, WAITS_FOR_FOLLOWERS},
+    {"waitaof", NULL, TO_PRIMARY, WAITS_FOR_FOLLOWERS},
     {"dw.wait", NULL, TO_PRIMARY, WAITS_FOR_FOLLOWERS},
     {"watch", NULL, TO_PRIMARY, WATCHES},
     {"unwatch", NULL, TO_PRIMARY, UNWATCHES},
@@ -46,6 +48,7 @@ static const struct rule {
     {"client", "id", TO_PRIMARY, TELLS_ID},
     {"function", "stats", TO_PRIMARY, NO_EFFECT}, /* where FUNCTION KILL goes */
     {"dw.token", "", TO_PINNED, NO_EFFECT},       /* with any argument */
+    {"monitor", NULL, TO_PINNED, NO_EFFECT},
     {"dw.feed", NULL, TO_PINNED, NO_EFFECT},
     {"dw.backup", NULL, TO_PINNED, NO_EFFECT},
     {"dw.link", "pull", TO_PINNED, NO_EFFECT},
@@ -241,6 +244,7 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
   q->reads |= q->effect == OPENS_MULTI; /* the level cannot be set inside a transaction */
   if (q->effect == SETS_READ_LEVEL) q->valid = parse_read_level(cmd, &q->level);
   if (q->valid && cmd_is(cmd, 1, "default")) q->effect = CLEARS_READ_LEVEL;
+  if (q->effect == SETS_LIBRARY && cmd->argc == 4 && cmd_is(cmd, 2, "lib-ver")) q->effect = SETS_LIBRARY_VERSION;
   if (q->effect == SETS_PROTOCOL) classify_hello(c, cmd, q);
   c->parsed.barrier = q->route == TO_ROUTER || q->route == TO_PINNED || q->effect < SETUP_SLOTS || q->effect == RESETS;
   ordering_classify(c, cmd, spec, q);

@@ -57,7 +57,7 @@ static void describe(struct blocking *b, struct cmd cmd) {
       for (size_t i = cmd.argc - keys; i < cmd.argc; i++) b->dollars += cmd_is(&cmd, i, "$");
   } else {
     timeout_at = cmd_is(&cmd, 0, "blmpop") || cmd_is(&cmd, 0, "bzmpop") ? 1 : cmd.argc - 1;
-    if (!cmd_is(&cmd, 0, "wait")) unit_ms = 1000;
+    if (!cmd_is(&cmd, 0, "wait") && !cmd_is(&cmd, 0, "waitaof")) unit_ms = 1000;
   }
   b->waits = timeout_at;
   if (timeout_at) b->timeout_ms = timeout_in_ms(&cmd, timeout_at, unit_ms);

@@ -92,16 +92,16 @@ uint32_t clients_count(struct resp_server *s) {
   return n;
 }
 
-int clients_name(struct conn *c, const void *name, size_t n) {
+int clients_set_label(struct conn *c, enum client_label label, const void *text, size_t n) {
   char *mine = n ? malloc(n + 1) : NULL;
   if (n && !mine) return DW_NO_MEMORY;
   if (n) {
-    memcpy(mine, name, n);
+    memcpy(mine, text, n);
     mine[n] = 0;
   }
   pthread_mutex_lock(&c->s->clients.mu);
-  free(c->name);
-  c->name = mine;
+  free(c->labels[label]);
+  c->labels[label] = mine;
   pthread_mutex_unlock(&c->s->clients.mu);
   return DW_OK;
 }

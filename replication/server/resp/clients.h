@@ -9,11 +9,13 @@
 #include <stdint.h>
 
 #define ROUTED_ID_MIN (1ull << 48) /* routers choose IDs from here on, which a node's counter does not reach */
-#define NAME_MAX_BYTES 4096u       /* for CLIENT SETNAME */
+#define NAME_MAX_BYTES 4096u       /* for each client_label */
 
 struct conn;
 struct resp_loop;
 struct resp_server;
+
+enum client_label { LABEL_NAME, LABEL_LIBRARY, LABEL_LIBRARY_VERSION, CLIENT_LABELS }; /* CLIENT SETNAME and SETINFO */
 
 struct clients {
   atomic_uint_fast64_t last_id;
@@ -36,8 +38,9 @@ void clients_set_routed_id(struct conn *, uint64_t id,
                            bool listens); /* all connections of a router's client share it */
 void clients_set_probe(struct conn *);
 void clients_remove(struct conn *);
-int clients_name(struct conn *, const void *name, size_t n); /* copies the name; DW_OK or DW_NO_MEMORY */
-void clients_show(struct conn *);                            /* updates conn.shown, which other loops read */
-void clients_close_killed(struct resp_loop *);               /* call after a wake-up */
+/* Copies the text; an empty one removes the label. Returns DW_OK or DW_NO_MEMORY. */
+int clients_set_label(struct conn *, enum client_label, const void *text, size_t n);
+void clients_show(struct conn *);              /* updates conn.shown, which other loops read */
+void clients_close_killed(struct resp_loop *); /* call after a wake-up */
 
 #endif

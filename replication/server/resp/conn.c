@@ -71,7 +71,7 @@ void conn_unref(struct conn *c) {
   link_sender_close(c);
   auth_free(c);
   tracker_release(c->tracker);
-  free(c->name);
+  for (size_t i = 0; i < CLIENT_LABELS; i++) free(c->labels[i]);
   buf_free(&c->current.noted);
   buf_free(&c->input.buf);
   buf_free(&c->output.buf);
@@ -119,6 +119,7 @@ void conn_drop(struct conn *c) {
   if (c->blocking.waiter) waiter_release(c, WAIT_DISCONNECTED);
   auth_cancel_password_check(c);
   delivery_leave(c);
+  monitor_stop(c);
   if (c->tracker) tracking_close(c);
   uv_close((uv_handle_t *)&c->tcp, on_closed);
 }
@@ -518,7 +519,7 @@ static enum handled run_one(struct conn *c, const uint8_t *data) {
 static void begin_command(struct conn *c) {
   c->input.reserved = 0;
   c->blocking.deadline_ns = c->memory.wait_until_ns = c->current.first_try_ns = 0;
-  c->current.strong_done = false;
+  c->current.strong_done = c->current.monitored = false;
 }
 
 static bool next_command(struct conn *c) {

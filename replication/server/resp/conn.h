@@ -19,6 +19,7 @@
 #include "engine/admission/admission.h"
 #include "engine/store/write_pacing.h"
 #include "replication/server/resp/access/auth.h"
+#include "replication/server/resp/clients.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/exec/token.h"
@@ -107,11 +108,17 @@ enum block {
   BLOCK_ADMISSION, /* fewer writes in flight on the server */
   BLOCK_WORK,      /* a work item */
   BLOCK_KEYS,      /* a change of the keys that a blocking read waits for */
-  BLOCK_WAIT,      /* followers, for WAIT */
+  BLOCK_WAIT,      /* followers or the disk, for WAIT and WAITAOF */
   BLOCK_READ,      /* the consistency that DW.READ ... WAIT asked for, or anything else that the timer retries */
   BLOCK_PACING,    /* its turn to write, while the store is behind or the primary is overloaded */
   BLOCK_MEMORY,    /* memory for the rest of the command, or for its reply */
   BLOCK_END        /* the client to disconnect; no more commands will run */
+};
+
+enum wait_kind {
+  WAIT_FOR_ACKS,          /* WAIT */
+  WAIT_FOR_FOLLOWER_SYNC, /* WAITAOF 0 */
+  WAIT_FOR_LOCAL_SYNC     /* WAITAOF 1, which also waits for this node's disk */
 };
 
 struct conn_blocking {
@@ -122,6 +129,7 @@ struct conn_blocking {
   struct conn *poll_prev, *poll_next; /* BLOCK_WAIT and later reasons: the list that the loop's timer checks */
   uint64_t deadline_ns;               /* for those reasons; UINT64_MAX: no limit, 0: not set */
   uint32_t wait_replicas;             /* BLOCK_WAIT */
+  enum wait_kind wait_kind;           /* BLOCK_WAIT */
   struct work *work;                  /* BLOCK_WORK */
   struct paced_writer paced;          /* BLOCK_PACING */
   uint64_t delayed_since_ns;          /* since when overload has admitted no write of the current input, or 0 */
@@ -161,6 +169,7 @@ struct conn_command {
   struct large_command *large_command; /* the result of running it on a worker (exec/large_command.h), or NULL */
   bool strong_done;                    /* DW.READ STRONG: the wait for the primary's commit_lsn has ended */
   int strong_rc;                       /* the result of that wait */
+  bool monitored;                      /* MONITOR has shown the command */
   char strong_error[200];
 };
 
@@ -199,6 +208,7 @@ struct conn {
   bool listens; /* it is a router's listener (router/pubsub/subscriptions.h); written under clients.mu */
   bool marked;  /* the listener has sent its first mark, which ends its setup */
   bool probes;  /* a router asks for this node's role on it; written under clients.mu */
+  LIST_ENTRY(conn) monitor_link; /* in the loop's list, if shown.monitors is set */
   struct conn_tokens tokens;
   struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */
   struct feed_reader *feed;         /* the feed that DW.FEED has opened, or NULL */
@@ -219,14 +229,15 @@ struct conn {
   /* What other threads use (clients.h) */
   struct conn *all_prev, *all_next; /* guarded by clients.mu */
   bool listed;
-  char *name; /* NULL: none. Written under clients.mu; the connection's own loop reads it without the lock */
+  /* NULL: none. Written under clients.mu; the connection's own loop reads them without the lock. */
+  char *labels[CLIENT_LABELS];
   struct {
     atomic_size_t input, output, multi_bytes;
     atomic_int multi; /* queued commands; -1: no transaction is open */
     atomic_int proto, db;
     atomic_int channels, patterns, sharded_channels; /* subscriptions */
     atomic_int command;                              /* the catalog_position of the last command; -1: none */
-    atomic_bool blocked;
+    atomic_bool blocked, monitors;
     atomic_uint_fast64_t active_ns; /* when the client last sent something */
   } shown;
   atomic_bool killed; /* asks the connection's loop to close it */

@@ -352,6 +352,7 @@ static bool reads_by_policy(const struct conn *c) {
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
   const bool reads = command_flags(cmd, spec) & CMD_READ;
+  if (monitors_exist(&c->s->monitors)) monitor_command(c, cmd, spec);
   if (tokens_in_use(&c->tokens) && !tokens_admit(c, cmd, spec, &h)) return h;
   if (reads && reads_by_policy(c) && !command_policy_read(c, cmd, spec)) return HANDLED;
   if (c->queue.count && ordered_is_read(spec)) return ordered_read(c, cmd);

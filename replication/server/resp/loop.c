@@ -208,6 +208,7 @@ static void on_wake(uv_async_t *a) {
   admission_resume_waiters(l);
   delivery_run(l);
   tracking_run(l);
+  monitor_deliver(l);
   clients_close_killed(l);
   if (atomic_load(&l->s->finish)) begin_finish(l);
   if (atomic_load(&l->s->stop)) begin_stop(l);

@@ -12,6 +12,7 @@
 
 #include "dabbawal.h"
 #include "replication/server/resp/conn.h"
+#include "replication/server/resp/monitor.h"
 #include "replication/server/resp/stats.h"
 #include "replication/server/resp/work.h"
 #include "replication/server/security/preauth.h"
@@ -27,8 +28,10 @@ struct resp_loop {
   uv_async_t wake;
   uv_timer_t timer; /* runs only while `polling` is not empty */
   uv_timer_t watch;
-  uv_timer_t unread_timer;  /* runs only while `unread` is not empty */
-  LIST_HEAD(, conn) unread; /* connections whose commands wait for the client to read */
+  uv_timer_t unread_timer;            /* runs only while `unread` is not empty */
+  LIST_HEAD(, conn) unread;           /* connections whose commands wait for the client to read */
+  LIST_HEAD(, conn) monitors;         /* connections that have sent MONITOR; changed under monitors.mu */
+  struct monitor_lines monitor_lines; /* for them; guarded by monitors.mu */
   uv_prepare_t prepare;
   uv_check_t check;
   pthread_t thread;

@@ -143,6 +143,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
   snprintf(s->cluster_name, sizeof s->cluster_name, "%s", opt->cluster_name ? opt->cluster_name : "dabbawal");
   s->started_ns = server_now_ns();
   pthread_mutex_init(&s->clients.mu, NULL);
+  pthread_mutex_init(&s->monitors.mu, NULL);
   pthread_mutex_init(&s->finished.mu, NULL);
   pthread_cond_init(&s->finished.moved, NULL);
   stats_init(&s->stats);
@@ -168,6 +169,7 @@ static void server_end(struct resp_server *s) {
   cursors_free(&s->cursors);
   stats_free(&s->stats);
   pthread_mutex_destroy(&s->clients.mu);
+  pthread_mutex_destroy(&s->monitors.mu);
   pthread_mutex_destroy(&s->finished.mu);
   pthread_cond_destroy(&s->finished.moved);
   if (s->opt.bound) close(s->opt.bound);

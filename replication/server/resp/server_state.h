@@ -11,6 +11,7 @@
 #include "replication/server/resp/exec/scan_cursors.h"
 #include "replication/server/resp/exec/writes/write_admission.h"
 #include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/monitor.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/resp/stats.h"
 
@@ -22,6 +23,8 @@ struct resp_server {
   struct resp_options opt;
   char cluster_name[CLUSTER_NAME_BYTES];
   atomic_bool stop, finish;
+  atomic_bool switching_over; /* commands/failover.c */
+  struct monitors monitors;
   struct {
     pthread_mutex_t mu; /* guards the other fields */
     pthread_cond_t moved;

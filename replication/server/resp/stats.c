@@ -131,7 +131,7 @@ static void remember(struct conn *c, const struct buf *args, uint64_t ns) {
   if (!k) return;
   *k = (struct slow_command){.us = ns / 1000, .wall_s = env_wall_s(env_posix()), .n = args->len};
   memcpy(k->peer, c->peer, sizeof k->peer);
-  snprintf(k->name, sizeof k->name, "%s", c->name ? c->name : "");
+  snprintf(k->name, sizeof k->name, "%s", c->labels[LABEL_NAME] ? c->labels[LABEL_NAME] : "");
   memcpy(k->args, args->data, args->len);
   pthread_mutex_lock(&s->mu);
   k->id = s->slow_next++;

@@ -300,9 +300,7 @@ int acl_format_permissions(const struct user_record *u, struct buf *out) {
     rc = say(out, " +@");
     if (rc == DW_OK) rc = say(out, category_at(i, NULL));
   }
-  if (rc || !u->command_rules_n) return rc;
-  rc = say(out, " ");
-  return rc ? rc : buf_append(out, u->command_rules, u->command_rules_n - 1);
+  return rc ? rc : command_rules_format(u, out);
 }
 
 int acl_format_password(const struct user_record *u, unsigned i, struct buf *out) {

@@ -1,7 +1,7 @@
 /* Internal declarations of this directory.
  *
  *   user_record.c  encoding and permission checks     acl_rules.c       ACL SETUSER rules
- *   user_table.c   all users, read from the store     command_rules.c   denied commands
+ *   user_table.c   all users, read from the store     command_rules.c   denied and granted commands
  *   user_update.c  commits that change users          login_throttle.c  scheduling of password checks
  *   users.c        logins                             password_check.c  the threads that check passwords
  *   scrypt.c       all OpenSSL calls

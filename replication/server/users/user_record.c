@@ -43,20 +43,28 @@ bool user_has(const struct user_record *u, unsigned rights) {
   return !(rights & ~has);
 }
 
-bool user_may_key(const struct user_record *u, unsigned rights, const void *key, size_t n) {
+bool patterns_allow_key(const struct user_record *u, unsigned rights, const void *key, size_t n) {
   unsigned lacks = rights & READ_AND_WRITE;
   struct pattern p;
   for (size_t at = 0; lacks && pattern_next(u, &at, &p);)
     if (p.kind & lacks && (is_star(&p) || resp_glob(p.text, p.n, key, n))) lacks &= ~p.kind;
-  return !lacks && user_has(u, rights);
+  return !lacks;
 }
 
-bool user_may_every_key(const struct user_record *u, unsigned rights) {
+bool patterns_allow_every_key(const struct user_record *u, unsigned rights) {
   unsigned lacks = rights & READ_AND_WRITE;
   struct pattern p;
   for (size_t at = 0; lacks && pattern_next(u, &at, &p);)
     if (is_star(&p)) lacks &= ~p.kind;
-  return !lacks && user_has(u, rights);
+  return !lacks;
+}
+
+bool user_may_key(const struct user_record *u, unsigned rights, const void *key, size_t n) {
+  return user_has(u, rights) && patterns_allow_key(u, rights, key, n);
+}
+
+bool user_may_every_key(const struct user_record *u, unsigned rights) {
+  return user_has(u, rights) && patterns_allow_every_key(u, rights);
 }
 
 bool user_covers_prefix(const struct user_record *u, unsigned rights, const void *prefix, size_t n) {

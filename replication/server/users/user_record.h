@@ -48,7 +48,7 @@ struct user_record {
   size_t patterns_n;
   uint8_t patterns[PATTERNS_BYTES]; /* in stored form */
   size_t command_rules_n;
-  char command_rules[COMMAND_RULES_BYTES]; /* such as "-@dangerous +keys ": lower case, each followed by a space */
+  char command_rules[COMMAND_RULES_BYTES]; /* such as "-@hash +hget +=set ": lower case, each before a space */
 };
 
 struct pattern {
@@ -65,6 +65,9 @@ bool user_name_valid(const void *, size_t n); /* 1 to 64 visible ASCII character
  * key. */
 bool user_may_key(const struct user_record *, unsigned rights, const void *key, size_t n);
 bool user_may_every_key(const struct user_record *, unsigned rights);
+/* The same two checks without the permissions, for a command that the user has been granted (command_rules.h). */
+bool patterns_allow_key(const struct user_record *, unsigned rights, const void *key, size_t n);
+bool patterns_allow_every_key(const struct user_record *, unsigned rights);
 /* Returns true if patterns of the form TEXT* grant read or write access, or both, to every key with the prefix. */
 bool user_covers_prefix(const struct user_record *, unsigned rights, const void *prefix, size_t n);
 /* Returns true if both have the same patterns for reading. It ignores their permissions. */

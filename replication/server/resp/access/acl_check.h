@@ -11,9 +11,11 @@ enum denial { ACL_ALLOWED, ACL_DENIED_COMMAND, ACL_DENIED_KEY, ACL_DENIED_CHANNE
 /* Returns the reason why the user may not run the command, or ACL_ALLOWED. The command's arity must be valid. For a
  * script, only the declared keys are checked; each command that the script calls is checked separately. */
 enum denial acl_check_command(const struct user_record *, const struct cmd *, const struct cmd_spec *);
-/* True if the user may subscribe to the channel, or to the PSUBSCRIBE pattern if `pattern` is set. Every user may
- * subscribe to Sentinel's channels. */
-bool acl_may_subscribe(const struct user_record *, const uint8_t *channel, size_t n, bool pattern);
+/* True if the user may subscribe to the channel or pattern with this command, whose name is in lower case. Every user
+ * may subscribe to Sentinel's channels. */
+bool acl_may_subscribe(const struct user_record *, const char *command, const uint8_t *channel, size_t n);
+/* True if the user has the permission, or has been granted a command that needs it (command_rules.h). */
+bool acl_has_or_is_granted(const struct user_record *, enum permission);
 
 const struct subcommand *subcommand_of(const struct cmd *,
                                        const struct cmd_spec *); /* NULL: no known subcommand is named */

@@ -221,15 +221,22 @@ bool auth_may_run(struct conn *c, const char *name) {
 
 bool auth_may_read_key(const struct conn *c, const uint8_t *key, size_t n) {
   const struct user_record *u = user_is(c->access.login.user);
-  return !u || user_may_key(u, PERM_READ, key, n);
+  return !u || (acl_has_or_is_granted(u, PERM_READ) && patterns_allow_key(u, PERM_READ, key, n));
+}
+
+bool auth_may_write(const struct conn *c) {
+  const struct user_record *u = user_is(c->access.login.user);
+  return !u || acl_has_or_is_granted(u, PERM_WRITE);
 }
 
 bool auth_permits_subscriptions(struct conn *c) {
+  static const char *const commands[] = {
+      [TOPIC_CHANNEL] = "subscribe", [TOPIC_PATTERN] = "psubscribe", [TOPIC_SHARDED] = "ssubscribe"};
   if (login_state(c) != ACCESS_GRANTED) return false;
   const struct user_record *u = user_is(c->access.login.user);
   for (enum topic_kind kind = TOPIC_CHANNEL; u && c->access.changed && kind < TOPIC_KINDS; kind++)
     for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, kind, t));)
-      if (!acl_may_subscribe(u, t->bytes, t->n, kind == TOPIC_PATTERN)) return false;
+      if (!acl_may_subscribe(u, commands[kind], t->bytes, t->n)) return false;
   c->access.changed = false;
   return true;
 }

@@ -61,8 +61,9 @@ void auth_refuse_key(struct conn *,
 bool auth_has_permissions(const struct conn *, unsigned rights);
 /* True if the client may run the command of this name without arguments. Sends and records nothing. */
 bool auth_may_run(struct conn *, const char *name);
-/* True if the user, as of the last check of the login, may read the key. */
+/* True if the user, as of the last check of the login, may read the key with at least one command. */
 bool auth_may_read_key(const struct conn *, const uint8_t *key, size_t n);
+bool auth_may_write(const struct conn *); /* likewise: the user may run at least one command that writes */
 /* True if the user is still allowed all of the connection's subscriptions. */
 bool auth_permits_subscriptions(struct conn *);
 /* Returns the user whose key patterns a worker must apply to the current command, or NULL if the user has these

@@ -105,14 +105,60 @@ static int describe(const struct user_record *u, enum resp_proto proto, struct b
   return rc;
 }
 
+/* Returns NULL if argument 2 names no user. */
+static const struct user_record *named_user(const struct user_list *all, const struct cmd *cmd) {
+  for (size_t i = 0; i < all->count; i++)
+    if (is_named(user_list_at(all, i), cmd, 2)) return user_list_at(all, i);
+  return NULL;
+}
+
 static enum handled acl_getuser(struct conn *c, const struct cmd *cmd) {
   struct buf reply = {0};
   struct user_list all;
-  size_t i = 0;
   if (!list_users(c, &all)) return HANDLED;
-  while (i < all.count && !is_named(user_list_at(&all, i), cmd, 2)) i++;
-  return answer(c, &all, &reply,
-                i < all.count ? describe(user_list_at(&all, i), c->proto, &reply) : resp_nil(&reply, c->proto));
+  const struct user_record *u = named_user(&all, cmd);
+  return answer(c, &all, &reply, u ? describe(u, c->proto, &reply) : resp_nil(&reply, c->proto));
+}
+
+static void reply_dry_run(struct conn *c, const struct user_record *u, const struct cmd *cmd) {
+  const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
+  if (!spec) {
+    conn_error(c, "ERR Command '%.*s' not found", QUOTED_ARG(cmd, 0));
+    return;
+  }
+  const struct subcommand *sub = subcommand_of(cmd, spec);
+  char name[COMMAND_NAME_BYTES], text[USER_NAME_BYTES + COMMAND_NAME_BYTES + 80];
+  command_name(cmd, spec, name);
+  if (!arity_fits(sub ? sub->arity : spec->arity, cmd->argc)) {
+    conn_error(c, "ERR wrong number of arguments for '%s' command", name);
+    return;
+  }
+  if (spec->subs && !sub && !cmd_is(cmd, 1, "help")) {
+    conn_error(c, "ERR Command '%s|%.*s' not found", name, QUOTED_ARG(cmd, 1));
+    return;
+  }
+  const enum denial denial = acl_check_command(u, cmd, spec);
+  snprintf(text, sizeof text, "User %s has no permissions to %s the '%s' command", u->name,
+           denial == ACL_DENIED_KEY       ? "access a key of"
+           : denial == ACL_DENIED_CHANNEL ? "access a channel of"
+                                          : "run",
+           name);
+  if (denial)
+    resp_bulk_str(&c->output.buf, text);
+  else
+    resp_simple(&c->output.buf, "OK");
+}
+
+static enum handled acl_dryrun(struct conn *c, const struct cmd *cmd) {
+  struct user_list all;
+  if (!list_users(c, &all)) return HANDLED;
+  const struct user_record *u = named_user(&all, cmd);
+  if (u)
+    reply_dry_run(c, u, &(struct cmd){cmd->argc - 3, cmd->argv + 3, cmd->argl + 3});
+  else
+    conn_error(c, "ERR User '%.*s' not found", QUOTED_ARG(cmd, 2));
+  table_release(all.table);
+  return HANDLED;
 }
 
 static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
@@ -234,6 +280,8 @@ static const struct subcommand acl_subs[] = {
     {"users", 2, PERM_ADMIN, acl_list, "", "Returns the names of all users.", 0},
     {"list", 2, PERM_ADMIN, acl_list, "", "Returns all users and their permissions.", 0},
     {"getuser", 3, PERM_ADMIN, acl_getuser, "<username>", "Returns the permissions and settings of one user.", 0},
+    {"dryrun", -4, PERM_ADMIN, acl_dryrun, "<username> <command> [<arg> ...]",
+     "Returns OK if the user may run the command, and otherwise the reason. It does not run the command.", 0},
     {"setuser", -3, ADMIN_CHANGE, acl_change, "<username> [<rule> ...]",
      "Creates or changes a user on all nodes of the cluster.", 0},
     {"deluser", -3, ADMIN_CHANGE, acl_change, "<username> [<username> ...]",
@@ -247,7 +295,7 @@ static const struct subcommand acl_subs[] = {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Manages users and their permissions.", "Users are replicated to all nodes and can be changed only on the primary. Individual commands and the categories of data types can be denied, but not granted. Selectors are not supported. See [users and permissions](../operations/security/users.md).", acl_subs),
+    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Manages users and their permissions.", "Users are replicated to all nodes and can be changed only on the primary. The categories of data types can be denied, but not granted. Selectors are not supported. See [users and permissions](../operations/security/users.md).", acl_subs),
 };
 /* clang-format on */
 COMMAND_LIST(acl_commands, specs);

@@ -7,6 +7,7 @@
 #include "engine/core/engine.h"
 #include "engine/role/known_nodes_run.h"
 #include "replication/server/resp/admin/runner.h"
+#include "replication/server/resp/commands/failover.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/server_state.h"
 
@@ -130,6 +131,7 @@ ADMIN_COMMAND(cmd_dw_diverged) = {.run = diverged, .not_started = "cannot run DW
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.promote", -1, CMD_BAD_MULTI, PERM_ADMIN | NODES_HAND_OVER, cmd_dw_promote, NULL, NO_KEY, "dabbawal", "[FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]", "Promotes this node to primary.", "Not in Redis."),
+    COMMAND("failover", -1, CMD_BAD_MULTI, PERM_ADMIN, cmd_failover, NULL, NO_KEY, "server", "[TO host port] [TIMEOUT milliseconds]", "Starts a switchover to the follower with this client address, or to the best one. Returns before the switchover has ended.", "A switchover ends within 10 seconds, whatever the timeout. FORCE and ABORT are refused. See [switchover](../operations/switch-over.md)."),
     COMMAND("dw.follow", 2, CMD_BAD_MULTI, PERM_ADMIN, cmd_dw_follow, NULL, NO_KEY, "dabbawal", "address | NOBODY", "Makes this node a follower of the node at the given address. With NOBODY, the node stops following.", "Not in Redis."),
     COMMAND("dw.forget", -2, CMD_BAD_MULTI, PERM_ADMIN, cmd_dw_forget, NULL, NO_KEY, "dabbawal", "node [ELSEWHERE]", "Removes a follower that will never return from this node's list of followers, so that WAL is no longer retained for it. The argument is the follower's node ID. Erasures stop waiting for the node, and name it. ELSEWHERE accepts a node that only another node has known.", "Not in Redis."),
     COMMAND("dw.upgrade", -1, CMD_BAD_MULTI, PERM_ADMIN | ADMIN_WRITE_WITH_ARGS, cmd_dw_upgrade, NULL, NO_KEY, "dabbawal", "[STEP | FINISH]", "Without an argument, returns the current data format and the newest format that this node can read. STEP upgrades the cluster to format 2 if all nodes can read it. FINISH upgrades without checking the other nodes. An upgrade cannot be undone.", "Not in Redis."),

@@ -13,6 +13,7 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/reply_mode.h"
+#include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/util/address.h"
 
@@ -51,50 +52,105 @@ static const char *user_of(const struct conn *c, const struct user_table *users)
   return name ? name : "(deleted)";
 }
 
+#define FLAGS_BYTES 8u
+
+static void flags_of(const struct conn *c, char out[FLAGS_BYTES]) {
+  if (!snprintf(out, FLAGS_BYTES, "%s%s%s%s%s", c->shown.monitors ? "O" : "", is_subscribed(c) ? "P" : "",
+                load(&c->shown.multi) >= 0 ? "x" : "", client_is_blocked(c) ? "b" : "",
+                tracker_redirect(c->tracker) >= 0 ? "t" : ""))
+    memcpy(out, "N", 2);
+}
+
+static const char *label_of(const struct conn *c, enum client_label label) {
+  return c->labels[label] ? c->labels[label] : "";
+}
+
+static unsigned long long seconds_since(uint64_t ns) {
+  const uint64_t now = server_now_ns();
+  return now > ns ? (now - ns) / 1000000000u : 0;
+}
+
+static unsigned long long idle_seconds(const struct conn *c) {
+  return seconds_since(atomic_load_explicit(&c->shown.active_ns, memory_order_relaxed));
+}
+
+static void append_label(struct buf *out, const char *field, const struct conn *c, enum client_label label) {
+  resp_raw(out, field, strlen(field));
+  resp_raw(out, label_of(c, label), strlen(label_of(c, label)));
+}
+
 /* Appends one line of CLIENT LIST. The caller must hold clients.mu, unless `c` is its own connection. */
 static void client_line(const struct conn *c, const struct user_table *users, struct buf *out) {
-  char line[700], local[DW_ADDRESS_BYTES], flags[5] = "", command[64] = "NULL", user[USER_NAME_BYTES];
+  char line[700], local[DW_ADDRESS_BYTES], flags[FLAGS_BYTES], command[64] = "NULL", user[USER_NAME_BYTES];
   uv_os_fd_t fd = -1;
-  const uint64_t now = server_now_ns(), active = atomic_load_explicit(&c->shown.active_ns, memory_order_relaxed);
   const int multi = load(&c->shown.multi), last = load(&c->shown.command);
   const size_t queued = load_size(&c->shown.multi_bytes), sent = load_size(&c->shown.output),
                input = load_size(&c->shown.input);
   client_local_address(c, local);
   const long long redirect = tracker_redirect(c->tracker);
-  snprintf(flags, sizeof flags, "%s%s%s%s", is_subscribed(c) ? "P" : "", multi >= 0 ? "x" : "",
-           client_is_blocked(c) ? "b" : "", redirect >= 0 ? "t" : "");
+  flags_of(c, flags);
   if (last >= 0) snprintf(command, sizeof command, "%s", catalog()->at[last].name);
   snprintf(user, sizeof user, "%s", user_of(c, users));
   for (char *space = user; (space = strchr(space, ' '));) *space = '-'; /* "(local socket)": spaces separate fields */
   (void)uv_fileno((const uv_handle_t *)&c->tcp, &fd);
-  int n = snprintf(line, sizeof line, "id=%llu addr=%s laddr=%s fd=%d name=", (unsigned long long)c->id, c->peer, local,
-                   fd);
+  int n = snprintf(line, sizeof line, "id=%llu addr=%s laddr=%s fd=%d", (unsigned long long)c->id, c->peer, local, fd);
   resp_raw(out, line, (size_t)n);
-  if (c->name) resp_raw(out, c->name, strlen(c->name));
+  append_label(out, " name=", c, LABEL_NAME);
   /* Client libraries expect every field that Redis has. Fields without an equivalent here are 0. */
   n = snprintf(line, sizeof line,
                " age=%llu idle=%llu flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
                "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=%s redir=%lld "
-               "resp=%d\n",
-               (unsigned long long)((now - c->since_ns) / 1000000000u),
-               (unsigned long long)(now > active ? (now - active) / 1000000000u : 0), *flags ? flags : "N",
-               load(&c->shown.db), load(&c->shown.channels), load(&c->shown.patterns), load(&c->shown.sharded_channels),
-               multi, input, queued, sent, sent, input + queued + sent, command, user, redirect, load(&c->shown.proto));
+               "resp=%d",
+               seconds_since(c->since_ns), idle_seconds(c), flags, load(&c->shown.db), load(&c->shown.channels),
+               load(&c->shown.patterns), load(&c->shown.sharded_channels), multi, input, queued, sent, sent,
+               input + queued + sent, command, user, redirect, load(&c->shown.proto));
   resp_raw(out, line, (size_t)n);
+  append_label(out, " lib-name=", c, LABEL_LIBRARY);
+  append_label(out, " lib-ver=", c, LABEL_LIBRARY_VERSION);
+  resp_raw(out, "\n", 1);
 }
 
 /* ---- filters ----------------------------------------------------------------------------------------- */
 
+/* Those before BY_MAXAGE can be negated. */
+enum criterion {
+  BY_ID,
+  BY_TYPE,
+  BY_ADDR,
+  BY_LADDR,
+  BY_IP,
+  BY_USER,
+  BY_NAME,
+  BY_LIB_NAME,
+  BY_LIB_VER,
+  BY_DB,
+  BY_FLAGS,
+  BY_MAXAGE,
+  BY_IDLE,
+  CRITERIA
+};
+static const char *const criterion_names[CRITERIA] = {"id",       "type",    "addr", "laddr", "ip",     "user", "name",
+                                                      "lib-name", "lib-ver", "db",   "flags", "maxage", "idle"};
+
+struct condition {
+  size_t at;              /* the index of its value in the command; 0: it is not given */
+  long long number, *ids; /* `ids` is sorted for binary search, because it can be long */
+  size_t id_count;
+};
+
 struct filter {
   const struct cmd *cmd;
-  long long id, *ids; /* 0 and NULL match any ID. `ids` is sorted for binary search, because it can be long */
-  size_t id_count;
-  struct user_table *users;       /* from acquire_users */
-  size_t addr, laddr, type, user; /* argument indexes; 0: no filter */
-  long long max_age;              /* match only connections older than this many seconds; 0: no filter */
+  struct condition conditions[2][CRITERIA]; /* [1] has the negated ones. The last of a repeated option applies */
+  struct user_table *users;                 /* from acquire_users */
   const struct conn *except;
   bool routed; /* the caller is a router's client, which must not notice the probes of routers */
 };
+
+static void filter_free(struct filter *f) {
+  free(f->conditions[0][BY_ID].ids);
+  free(f->conditions[1][BY_ID].ids);
+  table_release(f->users);
+}
 
 static bool is_text(const struct cmd *cmd, size_t i, const char *text) {
   return cmd->argl[i] == strlen(text) && memcmp(cmd->argv[i], text, cmd->argl[i]) == 0;
@@ -117,21 +173,38 @@ static bool is_skipped(const struct filter *f, const struct conn *c) {
          (f->except && c->listens && c->id == f->except->id && c->access.shown == f->except->access.shown);
 }
 
-/* Replication does not use Redis connections, so the types master, replica and slave match nothing. */
+static bool has_only(const struct cmd *cmd, size_t i, const char *letters) {
+  for (size_t k = 0; k < cmd->argl[i]; k++)
+    if (!cmd->argv[i][k] || !strchr(letters, cmd->argv[i][k])) return false;
+  return true;
+}
+
+static bool meets(const struct filter *f, enum criterion by, const struct condition *k, const struct conn *c) {
+  char text[DW_ADDRESS_BYTES];
+  switch (by) {
+  case BY_ID: return bsearch(&(long long){(long long)c->id}, k->ids, k->id_count, sizeof *k->ids, by_number) != NULL;
+  /* Replication does not use Redis connections, so the other types match nothing. */
+  case BY_TYPE: return cmd_is(f->cmd, k->at, is_subscribed(c) ? "pubsub" : "normal");
+  case BY_ADDR: return is_text(f->cmd, k->at, c->peer);
+  case BY_LADDR: client_local_address(c, text); return is_text(f->cmd, k->at, text);
+  case BY_IP: return address_split(c->peer, text, &(int){0}) && is_text(f->cmd, k->at, text);
+  case BY_USER: return is_text(f->cmd, k->at, user_of(c, f->users));
+  case BY_NAME: return is_text(f->cmd, k->at, label_of(c, LABEL_NAME));
+  case BY_LIB_NAME: return is_text(f->cmd, k->at, label_of(c, LABEL_LIBRARY));
+  case BY_LIB_VER: return is_text(f->cmd, k->at, label_of(c, LABEL_LIBRARY_VERSION));
+  case BY_DB: return load(&c->shown.db) == k->number;
+  case BY_FLAGS: flags_of(c, text); return has_only(f->cmd, k->at, text);
+  case BY_MAXAGE: return seconds_since(c->since_ns) >= (unsigned long long)k->number;
+  default: return idle_seconds(c) >= (unsigned long long)k->number;
+  }
+}
+
 static bool matches(const struct filter *f, const struct conn *c) {
-  char local[DW_ADDRESS_BYTES];
-  const long long id = (long long)c->id;
-  if ((f->id && f->id != id) || is_skipped(f, c) || (f->routed && c->probes)) return false;
-  if (f->ids && !bsearch(&id, f->ids, f->id_count, sizeof id, by_number)) return false;
-  if (f->addr && !is_text(f->cmd, f->addr, c->peer)) return false;
-  if (f->user && !is_text(f->cmd, f->user, user_of(c, f->users))) return false;
-  if (f->type &&
-      !(cmd_is(f->cmd, f->type, "normal") ? !is_subscribed(c) : cmd_is(f->cmd, f->type, "pubsub") && is_subscribed(c)))
-    return false;
-  if (f->max_age && server_now_ns() - c->since_ns < (uint64_t)f->max_age * 1000000000u) return false;
-  if (!f->laddr) return true;
-  client_local_address(c, local);
-  return is_text(f->cmd, f->laddr, local);
+  if (is_skipped(f, c) || (f->routed && c->probes)) return false;
+  for (int negated = 0; negated < 2; negated++)
+    for (enum criterion by = 0; by < CRITERIA; by++)
+      if (f->conditions[negated][by].at && meets(f, by, &f->conditions[negated][by], c) == negated) return false;
+  return true;
 }
 
 uint32_t client_list_length(const struct conn *c) {
@@ -143,12 +216,72 @@ uint32_t client_list_length(const struct conn *c) {
   return n;
 }
 
-static bool check_type(struct conn *c, const struct cmd *cmd, size_t i) {
-  static const char *const types[] = {"normal", "master", "replica", "slave", "pubsub"};
+static bool is_client_type(const struct cmd *cmd, size_t i) {
+  static const char *const types[] = {"normal", "master", "primary", "replica", "slave", "pubsub"};
   for (size_t k = 0; k < sizeof types / sizeof *types; k++)
     if (cmd_is(cmd, i, types[k])) return true;
-  conn_error(c, "ERR Unknown client type '%.*s'", QUOTED_ARG(cmd, i));
   return false;
+}
+
+/* Takes all numbers from k->at on. Returns NULL, or the error to send. */
+static const char *parse_ids(const struct cmd *cmd, struct condition *k) {
+  size_t n = 0;
+  while (k->at + n < cmd->argc && cmd_int(cmd, k->at + n, &k->number)) n++;
+  free(k->ids);
+  k->ids = n ? malloc(n * sizeof *k->ids) : NULL;
+  k->id_count = n;
+  if (n && !k->ids) return "OOM out of memory; the command was not run";
+  for (size_t i = 0; i < n; i++) (void)cmd_int(cmd, k->at + i, &k->ids[i]);
+  if (n) qsort(k->ids, n, sizeof *k->ids, by_number);
+  if (n && k->ids[0] > 0) return NULL;
+  return cmd_is(cmd, 1, "list") ? "ERR Invalid client ID" : "ERR client-id should be greater than 0";
+}
+
+/* Returns false if an error has been sent. */
+static bool parse_condition(struct conn *c, const struct filter *f, enum criterion by, struct condition *k) {
+  const struct cmd *cmd = f->cmd;
+  const size_t v = k->at;
+  const char *error = by == BY_ID ? parse_ids(cmd, k) : NULL;
+  const bool is_number = cmd_int(cmd, v, &k->number);
+  if (error)
+    conn_error(c, "%s", error);
+  else if (by == BY_TYPE && !is_client_type(cmd, v))
+    conn_error(c, "ERR Unknown client type '%.*s'", QUOTED_ARG(cmd, v));
+  else if (by == BY_USER && !is_text(cmd, v, USER_DEFAULT) &&
+           !(f->users && table_find(f->users, cmd->argv[v], cmd->argl[v])))
+    conn_error(c, "ERR No such user '%.*s'", QUOTED_ARG(cmd, v));
+  else if (by == BY_FLAGS && (!cmd->argl[v] || !has_only(cmd, v, "OSMPxbtRBdcuAUreTIiEN")))
+    conn_error(c, "ERR Unknown flags found in the provided filter: %.*s", QUOTED_ARG(cmd, v));
+  else if (by == BY_DB && cmd_database(cmd, v, &(unsigned){0}))
+    conn_error(c, "%s", cmd_database(cmd, v, &(unsigned){0}));
+  else if (by >= BY_MAXAGE && (!is_number || k->number < 1))
+    conn_error(c, "ERR %s should be greater than 0", criterion_names[by]);
+  else
+    return true;
+  return false;
+}
+
+/* Returns false if an error has been sent. */
+static bool parse_filter(struct conn *c, struct filter *f) {
+  const struct cmd *cmd = f->cmd;
+  size_t i = 2;
+  for (; i + 1 < cmd->argc; i += 2) {
+    if (cmd_is(cmd, i, "SKIPME") && (cmd_is(cmd, i + 1, "YES") || cmd_is(cmd, i + 1, "NO"))) {
+      f->except = cmd_is(cmd, i + 1, "YES") ? c : NULL;
+      continue;
+    }
+    const size_t prefix = cmd->argl[i] > 4 && strncasecmp((const char *)cmd->argv[i], "NOT-", 4) == 0 ? 4 : 0;
+    const struct cmd name = {1, (const uint8_t *[]){cmd->argv[i] + prefix}, (size_t[]){cmd->argl[i] - prefix}};
+    enum criterion by = 0;
+    while (by < CRITERIA && !cmd_is(&name, 0, criterion_names[by])) by++;
+    if (by >= (prefix ? BY_MAXAGE : CRITERIA)) break;
+    struct condition *k = &f->conditions[prefix != 0][by];
+    k->at = i + 1;
+    if (!parse_condition(c, f, by, k)) return false;
+    if (by == BY_ID) i += k->id_count - 1;
+  }
+  if (i < cmd->argc) conn_error(c, SYNTAX_ERROR);
+  return i == cmd->argc;
 }
 
 /* ---- LIST, INFO, KILL, UNBLOCK ----------------------------------------------------------------------- */
@@ -165,45 +298,19 @@ static enum handled client_info(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static bool list_filter(struct conn *c, const struct cmd *cmd, struct filter *f) {
-  if (cmd->argc == 2) return true;
-  if (cmd_is(cmd, 2, "TYPE") && cmd->argc == 4) {
-    f->type = 3;
-    return check_type(c, cmd, 3);
-  }
-  if (!cmd_is(cmd, 2, "ID") || cmd->argc == 3) {
-    conn_error(c, "ERR syntax error");
-    return false;
-  }
-  f->ids = malloc((cmd->argc - 3) * sizeof *f->ids);
-  if (!f->ids) {
-    conn_error(c, "OOM out of memory; cannot run CLIENT LIST");
-    return false;
-  }
-  for (size_t i = 3; i < cmd->argc; i++) {
-    if (cmd_int(cmd, i, &f->ids[f->id_count++]) && f->ids[i - 3] > 0) continue;
-    conn_error(c, "ERR Invalid client ID");
-    return false;
-  }
-  qsort(f->ids, f->id_count, sizeof *f->ids, by_number);
-  return true;
-}
-
 static enum handled client_list(struct conn *c, const struct cmd *cmd) {
-  struct filter f = {.cmd = cmd, .routed = c->routed};
+  struct filter f = {.cmd = cmd, .users = acquire_users(c), .routed = c->routed};
   struct buf all = {0};
-  if (!list_filter(c, cmd, &f)) {
-    free(f.ids);
+  if (!parse_filter(c, &f)) {
+    filter_free(&f);
     return HANDLED;
   }
   clients_show(c);
-  f.users = acquire_users(c);
   pthread_mutex_lock(&c->s->clients.mu);
   for (const struct conn *o = c->s->clients.head; o; o = o->all_next)
     if (!(c->routed && is_spare(o)) && matches(&f, o)) client_line(o, f.users, &all);
   pthread_mutex_unlock(&c->s->clients.mu);
-  table_release(f.users);
-  free(f.ids);
+  filter_free(&f);
   const int rc = memory_reserve(c, &c->output.buf, all.len);
   if (rc)
     reply_rc(c, rc, dw_error());
@@ -213,53 +320,17 @@ static enum handled client_list(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* Returns false if an error has been sent. */
-static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f) {
-  for (size_t i = 2; i < cmd->argc; i += 2) {
-    const size_t v = i + 1;
-    if (v == cmd->argc) {
-      conn_error(c, "ERR syntax error");
-      return false;
-    }
-    if (cmd_is(cmd, i, "ID")) {
-      if (!cmd_int(cmd, v, &f->id) || f->id < 1) {
-        conn_error(c, "ERR client-id should be greater than 0");
-        return false;
-      }
-    } else if (cmd_is(cmd, i, "ADDR")) {
-      f->addr = v;
-    } else if (cmd_is(cmd, i, "LADDR")) {
-      f->laddr = v;
-    } else if (cmd_is(cmd, i, "TYPE")) {
-      if (!check_type(c, cmd, v)) return false;
-      f->type = v;
-    } else if (cmd_is(cmd, i, "USER")) {
-      f->user = v;
-      if (!is_text(cmd, v, USER_DEFAULT) && !(f->users && table_find(f->users, cmd->argv[v], cmd->argl[v]))) {
-        conn_error(c, "ERR No such user '%.*s'", QUOTED_ARG(cmd, v));
-        return false;
-      }
-    } else if (cmd_is(cmd, i, "SKIPME") && (cmd_is(cmd, v, "YES") || cmd_is(cmd, v, "NO"))) {
-      f->except = cmd_is(cmd, v, "YES") ? c : NULL;
-    } else if (!cmd_is(cmd, i, "MAXAGE") || !cmd_int(cmd, v, &f->max_age) || f->max_age < 1 ||
-               f->max_age > 1000000000) {
-      conn_error(c, "ERR syntax error");
-      return false;
-    }
-  }
-  return true;
-}
-
 /* The calling connection closes after its reply has been sent. Other connections are closed by their own event
  * loops. */
 static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
   struct filter f = {.cmd = cmd, .except = cmd->argc == 3 ? NULL : c, .users = acquire_users(c), .routed = c->routed};
   long long killed = 0, spares = 0;
-  if (cmd->argc == 3) f.addr = 2;
-  if (cmd->argc > 3 && !kill_filter(c, cmd, &f)) {
-    table_release(f.users);
+  if (cmd->argc == 3) f.conditions[0][BY_ADDR].at = 2;
+  if (cmd->argc > 3 && !parse_filter(c, &f)) {
+    filter_free(&f);
     return HANDLED;
   }
+  clients_show(c);
   pthread_mutex_lock(&c->s->clients.mu);
   for (struct conn *o = c->s->clients.head; o; o = o->all_next) {
     if (!matches(&f, o) || atomic_load(&o->killed)) continue;
@@ -274,7 +345,7 @@ static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
     uv_async_send(&o->l->wake);
   }
   pthread_mutex_unlock(&c->s->clients.mu);
-  table_release(f.users);
+  filter_free(&f);
   if (!killed) killed = spares; /* a router's client counts once */
   if (cmd->argc > 3)
     resp_int(&c->output.buf, killed);
@@ -309,21 +380,25 @@ static enum handled client_unblock(struct conn *c, const struct cmd *cmd) {
 /* ---- this connection --------------------------------------------------------------------------------- */
 
 static enum handled client_setname(struct conn *c, const struct cmd *cmd) {
-  return set_client_name(c, cmd->argv[2], cmd->argl[2]) ? reply_ok(c, cmd) : HANDLED;
+  return set_client_label(c, LABEL_NAME, cmd->argv[2], cmd->argl[2]) ? reply_ok(c, cmd) : HANDLED;
 }
 
 static enum handled client_getname(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  if (c->name)
-    resp_bulk_str(&c->output.buf, c->name);
+  if (c->labels[LABEL_NAME])
+    resp_bulk_str(&c->output.buf, c->labels[LABEL_NAME]);
   else
     resp_nil(&c->output.buf, c->proto);
   return HANDLED;
 }
 
 static enum handled client_setinfo(struct conn *c, const struct cmd *cmd) {
-  if (cmd_is(cmd, 2, "LIB-NAME") || cmd_is(cmd, 2, "LIB-VER")) return reply_ok(c, cmd);
-  return conn_error(c, "ERR Unrecognized option '%.*s'", QUOTED_ARG(cmd, 2));
+  const bool is_name = cmd_is(cmd, 2, "LIB-NAME");
+  if (!is_name && !cmd_is(cmd, 2, "LIB-VER"))
+    return conn_error(c, "ERR Unrecognized option '%.*s'", QUOTED_ARG(cmd, 2));
+  return set_client_label(c, is_name ? LABEL_LIBRARY : LABEL_LIBRARY_VERSION, cmd->argv[3], cmd->argl[3])
+             ? reply_ok(c, cmd)
+             : HANDLED;
 }
 
 static enum handled client_id(struct conn *c, const struct cmd *cmd) {
@@ -340,17 +415,20 @@ static enum handled client_on_off(struct conn *c, const struct cmd *cmd) {
 static const struct subcommand client_subs[] = {
     {"caching", 3, ANY_USER, client_caching, "(YES|NO)",
      "Selects whether the keys of the next command are tracked, with OPTIN or OPTOUT.", 0},
+    {"capa", -3, ANY_USER, reply_ok, "<capability> [<capability> ...]",
+     "Has no effect. A follower always answers a write with READONLY, and never with REDIRECT.", 0},
     {"getname", 2, ANY_USER, client_getname, "", "Returns the name of this connection.", 0},
     {"getredir", 2, ANY_USER, client_getredir, "",
      "Returns the ID of the REDIRECT target, 0 if there is none, or -1 if tracking is off.", 0},
     {"id", 2, ANY_USER, client_id, "", "Returns the ID of this connection.", 0},
     {"info", 2, ANY_USER, client_info, "", "Describes this connection in the format of CLIENT LIST.", 0},
-    {"kill", -3, PERM_ADMIN, client_kill, "<ip:port> | <option> <value> [<option> <value> [...]]",
-     "Closes the connections that match all given options: ADDR, LADDR, ID, TYPE, USER, MAXAGE <seconds>, and SKIPME "
-     "(YES|NO), which defaults to YES.",
+    {"kill", -3, PERM_ADMIN, client_kill, "<ip:port> | <filter> <value> [<filter> <value> ...]",
+     "Closes the connections that match all given filters, which are those of CLIENT LIST. SKIPME defaults to YES.", 0},
+    {"list", -2, PERM_MONITOR, client_list, "[<filter> <value> ...]",
+     "Lists the connections that match all given filters: ID (one or more), TYPE, ADDR, LADDR, IP, USER, NAME, "
+     "LIB-NAME, LIB-VER, DB and FLAGS, each also with the prefix NOT-; and MAXAGE <seconds>, IDLE <seconds> and SKIPME "
+     "(YES|NO).",
      0},
-    {"list", -2, PERM_MONITOR, client_list, "[TYPE (NORMAL|PUBSUB) | ID <id> [<id> ...]]",
-     "Lists all client connections, or those with the given type or IDs.", 0},
     {"no-evict", 3, ANY_USER, client_on_off, "(ON|OFF)",
      "Has no effect, because this server does not evict clients to free memory.", 0},
     {"no-touch", 3, ANY_USER, client_on_off, "(ON|OFF)",
@@ -358,7 +436,7 @@ static const struct subcommand client_subs[] = {
     {"reply", 3, ANY_USER, client_reply, "(ON|OFF|SKIP)",
      "Turns replies to this connection on or off, or skips the reply to the next command.", 0},
     {"setinfo", 4, ANY_USER, client_setinfo, "(LIB-NAME|LIB-VER) <value>",
-     "Accepts the name or version of the client library, but does not store it.", 0},
+     "Sets the name or version of the client library, which CLIENT LIST shows.", 0},
     {"setname", 3, ANY_USER, client_setname, "<name>", "Sets the name of this connection, which CLIENT LIST shows.", 0},
     {"tracking", -3, ANY_USER, client_tracking,
      "(ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
@@ -371,7 +449,7 @@ static const struct subcommand client_subs[] = {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "CLIENT PAUSE is not supported. For TRACKING, see [client-side caching](../guides/notifications.md#client-side-caching). A connection name can have at most 4096 bytes. UNBLOCK does not end a WAIT. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI.", client_subs),
+    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "CLIENT PAUSE is not supported. For TRACKING, see [client-side caching](../guides/notifications.md#client-side-caching). The filters CAPA and NOT-CAPA are not supported. A connection name can have at most 4096 bytes. UNBLOCK does not end a WAIT. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI.", client_subs),
 };
 /* clang-format on */
 COMMAND_LIST(client_commands, specs);

@@ -1,4 +1,4 @@
-/* Our own commands: DW.LSN DW.READ DW.MODE DW.STATUS DW.CHECKSUM DW.BOOKED DW.WAIT; and Redis' WAIT. */
+/* Our own commands: DW.LSN DW.READ DW.MODE DW.STATUS DW.CHECKSUM DW.BOOKED DW.WAIT; and Redis' WAIT and WAITAOF. */
 #include "replication/server/resp/commands/dw.h"
 
 #include <stdio.h>
@@ -355,19 +355,18 @@ ADMIN_COMMAND(cmd_dw_wait) = {.parse = parse_wait,
                               .reply_error = reply_outcome,
                               .not_started = "DW.WAIT did not check whether the write is committed"};
 
-/* ---- WAIT replicas ms: how many followers have this connection's last write ---------------------------------- */
+/* ---- WAIT and WAITAOF: how many nodes have this connection's last write --------------------------------------- */
 
-/* At the level that the connection's writes ask for; on disk, unless told otherwise. Those that a promotion would not
- * ask keep it safe no more than it is. */
+/* WAIT counts at the level that the connection's writes ask for, which by default is on disk. Followers that a
+ * promotion would not ask do not count, because they do not keep the write safe. */
 static long long followers_with(const struct conn *c, const dw_status *st) {
   struct uncounted uncounted;
+  const dw_ack level = c->blocking.wait_kind == WAIT_FOR_ACKS ? c->write.ack : DW_ACK_DURABLE;
   long long n = 0;
   uncounted_get(c->s->e, &uncounted);
   for (uint32_t i = 0; i < st->follower_count; i++) {
     const dw_follower_status *f = &st->followers[i];
-    dw_lsn has = c->write.ack == DW_ACK_RECEIVED  ? f->received_lsn
-                 : c->write.ack == DW_ACK_APPLIED ? f->applied_lsn
-                                                  : f->durable_lsn;
+    dw_lsn has = level == DW_ACK_RECEIVED ? f->received_lsn : level == DW_ACK_APPLIED ? f->applied_lsn : f->durable_lsn;
     bool there = f->state == DW_PEER_CATCHING_UP || f->state == DW_PEER_STREAMING;
     n += there && !uncounted_has(&uncounted, f->node_id) && has >= c->last_lsn;
   }
@@ -388,13 +387,40 @@ bool wait_check(struct conn *c, const dw_status *st, uint64_t now_ns) {
         c, "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)");
     return true;
   }
-  if (n < (long long)c->blocking.wait_replicas && now_ns < c->blocking.deadline_ns && !conn_ended(c)) return false;
+  const bool synced = st->durable_lsn >= c->last_lsn;
+  const bool met =
+      n >= (long long)c->blocking.wait_replicas && (synced || c->blocking.wait_kind != WAIT_FOR_LOCAL_SYNC);
+  /* Inside MULTI, as in Redis, it reports on the writes before the transaction without waiting. */
+  if (!met && !c->txn.open && now_ns < c->blocking.deadline_ns && !conn_ended(c)) return false;
+  if (c->blocking.wait_kind != WAIT_FOR_ACKS) {
+    resp_array(&c->output.buf, 2);
+    resp_int(&c->output.buf, synced);
+  }
   resp_int(&c->output.buf, n);
   return true;
 }
 
+/* The last argument is the timeout. */
+static enum handled start_wait(struct conn *c, const struct cmd *cmd, enum wait_kind kind, long long replicas) {
+  long long ms;
+  if (!cmd_int(cmd, cmd->argc - 1, &ms) || ms > 86400000)
+    return conn_error(c, "ERR timeout is not an integer or out of range");
+  if (ms < 0) return conn_error(c, "ERR timeout is negative");
+  dw_status *st = malloc(sizeof *st);
+  const uint64_t now = server_now_ns();
+  c->blocking.wait_kind = kind;
+  c->blocking.wait_replicas = replicas < 0 ? 0 : replicas > DW_STATUS_MAX_FOLLOWERS ? UINT32_MAX : (uint32_t)replicas;
+  if (!c->txn.open) c->blocking.deadline_ns = ms ? now + (uint64_t)ms * 1000000u : UINT64_MAX;
+  if (!st || dw_status_get(c->s->e, st))
+    conn_error(c, "OOM out of memory; cannot count the followers that have this connection's writes");
+  else if (!wait_check(c, st, now))
+    poll_begin(c, BLOCK_WAIT);
+  free(st);
+  return HANDLED;
+}
+
 static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
-  long long replicas, ms;
+  long long replicas;
   if (server_role(c->s) == DW_FOLLOWER) {
     refuse_wait_on_follower(
         c, "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is "
@@ -402,30 +428,25 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
            "propagated.");
     return HANDLED;
   }
-  if (!cmd_int(cmd, 1, &replicas)) {
-    conn_error(c, NOT_AN_INTEGER);
-  } else if (!cmd_int(cmd, 2, &ms) || ms > 86400000) {
-    conn_error(c, "ERR timeout is not an integer or out of range");
-  } else if (ms < 0) {
-    conn_error(c, "ERR timeout is negative");
-  } else {
-    dw_status *st = malloc(sizeof *st);
-    if (c->txn.open) replicas = 0; /* as in Redis, it reports on the writes before the transaction without waiting */
-    c->blocking.wait_replicas = replicas < 0 ? 0 : replicas > DW_MAX_ACKS ? DW_MAX_ACKS + 1 : (uint32_t)replicas;
-    uint64_t now = server_now_ns();
-    if (!c->txn.open) c->blocking.deadline_ns = ms ? now + (uint64_t)ms * 1000000u : UINT64_MAX;
-    if (!st || dw_status_get(c->s->e, st))
-      conn_error(c, "OOM out of memory; WAIT cannot count the followers that have this connection's writes");
-    else if (!wait_check(c, st, now))
-      poll_begin(c, BLOCK_WAIT);
-    free(st);
-  }
+  return cmd_int(cmd, 1, &replicas) ? start_wait(c, cmd, WAIT_FOR_ACKS, replicas) : conn_error(c, NOT_AN_INTEGER);
+}
+
+static enum handled cmd_waitaof(struct conn *c, const struct cmd *cmd) {
+  long long local;
+  uint64_t replicas;
+  if (!cmd_int(cmd, 1, &local)) return conn_error(c, NOT_AN_INTEGER);
+  if (local != 0 && local != 1) return conn_error(c, "ERR value is out of range, value must between 0 and 1");
+  if (!cmd_number(cmd, 2, 0, INT64_MAX, &replicas)) return conn_error(c, "ERR value is out of range, must be positive");
+  if (server_role(c->s) != DW_FOLLOWER)
+    return start_wait(c, cmd, local ? WAIT_FOR_LOCAL_SYNC : WAIT_FOR_FOLLOWER_SYNC, (long long)replicas);
+  refuse_wait_on_follower(c, "ERR WAITAOF cannot be used with replica instances. Send it to the primary");
   return HANDLED;
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("wait", 3, 0, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes. Inside MULTI, it does not wait.", SAME),
+    COMMAND("waitaof", 4, 0, ANY_USER, cmd_waitaof, NULL, NO_KEY, "generic", "numlocal numreplicas timeout", "Waits until this connection's writes are synced to disk on the primary (if numlocal is 1) and on the given number of followers, or until the timeout (in milliseconds) ends. Returns both counts. Inside MULTI, it does not wait.", "It refers to the write-ahead log, which is always on."),
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
     COMMAND("dw.routed", -2, CMD_PIPELINE | CMD_PUBSUB | CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS] [GAP epoch] [ID id [LISTENS]]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED. GAP gives `dw_gap_epoch` as it was when the router's client connected. ID sets the client ID, in a connection's first `DW.ROUTED` only. `@0` then precedes an error that shows that no attempt of a repeated write had an effect. With LISTENS, the connection can only log in and subscribe, subscriptions get only the messages that originate on this node as the primary, and `DW.ROUTED 0 MARK` is answered with `@0` after all earlier messages. `DW.ROUTED id PUBLISH channel message` (or SPUBLISH) gives a message an ID, by which routers recognize a repeat. `DW.ROUTED id EXEC` does that for the messages of the open transaction. After `DW.ROUTED ms RESUMES`, a listener also gets what the node has kept of the messages of the last `ms` milliseconds and of a former primary's keyspace events, and a primary answers a mark with the position of its last event. `DW.ROUTED 0 PEER` returns a listener's address as the node sees it. `DW.ROUTED 0 ADDRESSES` returns that address and the node's local address. After `DW.ROUTED 0 PROBES`, a connection can only send INFO and DW.READPOINT, and the clients of routers do not see it.", "Not in Redis."),
     COMMAND("dw.readpoint", 2, CMD_BAD_MULTI, ANY_USER, cmd_dw_readpoint, NULL, NO_KEY, "dabbawal", "epoch", "Used by `dabbawal-router`. Returns an LSN that covers every acknowledged write, or -1 unless the node is sure to be the primary of that epoch.", "Not in Redis."),

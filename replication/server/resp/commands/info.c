@@ -143,6 +143,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
     add(b, "slave%u:ip=%s,port=%d,state=%s,offset=%llu,lag=%llu\r\n", k++, as_value(host, true), port,
         redis_state(f->state), (unsigned long long)f->applied_lsn, (unsigned long long)(f->lag_ms / 1000));
   }
+  add(b, "master_failover_state:%s\r\n", c->s->switching_over ? "failover-in-progress" : "no-failover");
   /* As in Redis, the id changes with the history. A client of two-phase commit compares it when it connects again. */
   const uint64_t gap_epoch = history_get(c->s->e).gap_epoch;
   add(b, "master_replid:%s%08x\r\nmaster_repl_offset:%llu\r\nsecond_repl_offset:-1\r\n", cluster,

@@ -1,8 +1,8 @@
 /* SENTINEL: every node answers as a Redis Sentinel would that watches this cluster under one name (--cluster-name), so
  * that clients which can be pointed at Sentinels find the primary by asking any node's RESP port, and follow it.
  *
- * There are no Sentinels here, and nothing is decided by these commands: they show what the node knows of the others
- * (members of its status), which may be what it heard before it lost them. All nodes count as each other's Sentinels.
+ * Except for FAILOVER, these commands only show what the node knows of the others (the members in its status), which
+ * may be out of date if it has lost contact with them. All nodes count as each other's Sentinels.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +10,7 @@
 
 #include "engine/role/removed.h"
 #include "replication/health/delay_status.h"
+#include "replication/server/resp/commands/failover.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/role.h"
@@ -222,6 +223,11 @@ static enum handled ckquorum(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
+static enum handled failover(struct conn *c, const struct cmd *cmd) {
+  if (cmd->argc > 4 || (cmd->argc == 4 && !cmd_is(cmd, 3, "COORDINATED"))) return conn_error(c, SYNTAX_ERROR);
+  return known_name(c, cmd) ? sentinel_failover(c, cmd) : HANDLED;
+}
+
 static enum handled my_id(struct conn *c, const struct cmd *cmd) {
   char id[RUN_ID_BYTES];
   (void)cmd;
@@ -244,12 +250,18 @@ static const struct subcommand subs[] = {
      "Lists the other nodes of the cluster, each of which acts as a Sentinel.", 0},
     {"ckquorum", 3, ANY_USER, ckquorum, "<master-name>",
      "Returns OK if this node is the primary or is connected to the primary.", 0},
+    {"failover", -3, PERM_ADMIN, failover, "<master-name> [COORDINATED]",
+     "Starts a switchover. The primary chooses the best follower, and a follower chooses itself.", 0},
+    {"get-primary-addr-by-name", 3, ANY_USER, get_master_addr, "<master-name>",
+     "An alias of SENTINEL GET-MASTER-ADDR-BY-NAME.", 0},
+    {"primaries", 2, ANY_USER, masters, "", "An alias of SENTINEL MASTERS.", 0},
+    {"primary", 3, ANY_USER, one_master, "<master-name>", "An alias of SENTINEL MASTER.", 0},
     {"myid", 2, ANY_USER, my_id, "", "Returns the ID of this node.", 0},
 };
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("sentinel", CMD_SENTINEL, NULL, "sentinel", "Tells Sentinel clients which node is the primary and which nodes are followers.", "Every node answers SENTINEL, so there are no separate Sentinel processes. The subcommands only report state and never start a failover.", subs),
+    CONTAINER("sentinel", CMD_SENTINEL, NULL, "sentinel", "Tells Sentinel clients which node is the primary and which nodes are followers.", "Every node answers SENTINEL, so there are no separate Sentinel processes. FAILOVER is always a switchover, so it needs a running primary.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(sentinel_commands, specs);

@@ -1,5 +1,5 @@
-/* Connection commands: PING, ECHO, QUIT, RESET, HELLO, AUTH and TIME. Their replies and error texts match those of
- * Redis. */
+/* Connection commands: PING, ECHO, QUIT, RESET, HELLO, AUTH, MONITOR and TIME. Their replies and error texts match
+ * those of Redis. */
 #include "replication/server/resp/commands/session.h"
 
 #include <stdio.h>
@@ -13,6 +13,7 @@
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/monitor.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/feed/feed_commands.h"
 #include "replication/server/resp/protocol/map_entries.h"
@@ -61,6 +62,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   tokens_reset(&c->tokens);
   feed_reader_close(c);
   delivery_leave(c);
+  monitor_stop(c);
   if (c->tracker) tracking_off(c);
   c->write = (dw_write_options){0};
   c->bulk = false;
@@ -69,7 +71,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->proto = RESP2;
   c->db = 0;
   c->output.mode = REPLY_ON;
-  (void)clients_name(c, NULL, 0);
+  (void)clients_set_label(c, LABEL_NAME, NULL, 0);
   c->asked_sentinel = c->asked_more = false;
   auth_reset(c);
   resp_simple(&c->output.buf, "RESET");
@@ -78,17 +80,18 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
 
 /* ---- names and passwords ------------------------------------------------------------------------- */
 
-bool set_client_name(struct conn *c, const uint8_t *name, size_t n) {
+bool set_client_label(struct conn *c, enum client_label label, const uint8_t *name, size_t n) {
+  static const char *const subjects[CLIENT_LABELS] = {"Client names", "lib-name", "lib-ver"};
   bool plain = true;
   for (size_t i = 0; i < n; i++) plain &= name[i] >= '!' && name[i] <= '~';
   if (!plain)
-    conn_error(c, "ERR Client names cannot contain spaces, newlines or special characters.");
+    conn_error(c, "ERR %s cannot contain spaces, newlines or special characters.", subjects[label]);
   else if (n > NAME_MAX_BYTES)
-    conn_error(c, "ERR Client names can have at most %u bytes.", NAME_MAX_BYTES);
-  else if (clients_name(c, name, n) == DW_OK)
+    conn_error(c, "ERR %s can have at most %u bytes.", subjects[label], NAME_MAX_BYTES);
+  else if (clients_set_label(c, label, name, n) == DW_OK)
     return true;
   else
-    conn_error(c, "OOM out of memory; the client name was not set");
+    conn_error(c, "OOM out of memory; the connection was not changed");
   return false;
 }
 
@@ -132,7 +135,7 @@ static bool hello_options(struct conn *c, const struct cmd *cmd, enum handled *h
     }
   }
   if (user && !auth(c, cmd, user, user + 1, h)) return false;
-  if (auth_granted(c)) return !name || set_client_name(c, cmd->argv[name], cmd->argl[name]);
+  if (auth_granted(c)) return !name || set_client_label(c, LABEL_NAME, cmd->argv[name], cmd->argl[name]);
   auth_refuse_unauthenticated(
       c, "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> "
          "option can be used to authenticate the client and select the RESP protocol version at the same time");
@@ -181,6 +184,7 @@ static struct cmd_spec specs[] = {
     COMMAND("reset", 1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_reset, NULL, NO_KEY, "connection", "", "Resets this connection to the state of a new connection.", SAME),
     COMMAND("hello", -1, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_hello, NULL, NO_KEY, "connection", "[protover [AUTH username password] [SETNAME clientname]]", "Selects RESP2 or RESP3, optionally logs in and names the connection, and returns information about the server.", "Not allowed inside MULTI."),
     COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "Logs in as a user. If the cluster has no users, the user name `default` is accepted with any password.", "Not allowed inside MULTI. Failed logins delay later attempts; see [users and permissions](../operations/security/users.md)."),
+    COMMAND("monitor", 1, CMD_BAD_MULTI, PERM_ADMIN, cmd_monitor, NULL, NO_KEY, "server", "", "Streams the commands that this node runs, until RESET.", "The user also needs read access to all keys and channels, and residency rules apply. Long commands are truncated. See the [details](../../replication/server/resp/README.md#monitor)."),
     COMMAND("time", 1, CMD_PIPELINE, ANY_USER, cmd_time, NULL, NO_KEY, "server", "", "Returns the time of this node's system clock, as Unix seconds and microseconds.", SAME),
 };
 /* clang-format on */

@@ -224,7 +224,7 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   }
   forget_retry(t, &id);
   /* Recording a token is a write, and a transaction of a user who may not write has nothing to repeat. */
-  if (!exec || auth_has_permissions(c, PERM_WRITE)) t->current = (struct write_token){FROM_DW_ONCE, id, attempt};
+  if (!exec || auth_may_write(c)) t->current = (struct write_token){FROM_DW_ONCE, id, attempt};
   return resp_run_inner(c, &inner, spec);
 }
 
