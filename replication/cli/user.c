@@ -301,8 +301,9 @@ cli_table cli_user = {
   {"user", "deny", "NODE NAME COMMANDS", 3, 3, run, CLI_ACTS | CLI_DIALS, "deny individual commands to a user",
    "Denies Redis commands to a user. COMMANDS is a list such as flushall,config|set,@dangerous." USER_NODE, NO_FLAGS,
    VERB(user_deny)},
-  {"user", "allow", "NODE NAME COMMANDS", 3, 3, run, CLI_ACTS | CLI_DIALS, "allow denied commands again",
-   "Undoes `user deny` for these commands. The user must still have the permissions that the commands require."
+  {"user", "allow", "NODE NAME COMMANDS", 3, 3, run, CLI_ACTS | CLI_DIALS, "allow individual commands to a user",
+   "Undoes `user deny` for these commands. A command that is not denied is allowed even if the user lacks its "
+   "permission, within the user's key and channel patterns."
    USER_NODE, NO_FLAGS, VERB(user_allow)},
   {"user", "password", "NODE NAME", 2, 2, run, CLI_ACTS | CLI_DIALS, "set a user's password",
    "Gives a user a new password." USER_NODE USER_PASSWORD,

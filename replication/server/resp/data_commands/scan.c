@@ -70,7 +70,7 @@ static bool at_readable(dw_iter *it, const struct reading *r) {
     if (r->keys_left && --*r->keys_left < 0) return false;
     if (!user) break;
     const char *key = dw_iter_key(it, &n);
-    if (user_may_key(user, PERM_READ, key, n)) break;
+    if (patterns_allow_key(user, PERM_READ, key, n)) break;
     const int skip = user_skip_keys(user, key, n, next);
     if (skip < 0 || atomic_load(r->cancel)) return false;
     if (skip)

@@ -19,6 +19,7 @@
 #include "replication/server/audit/audit_read.h"
 #include "replication/server/audit/audit_verify.h"
 #include "replication/server/resp/admin/runner.h"
+#include "replication/server/users/command_rules.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/status/residency_status.h"
 #include "wal/base/minmax.h"
@@ -80,8 +81,12 @@ static int add_diverged(cJSON *o, dw_engine *e) {
 }
 
 static bool add_if_broad(cJSON *list, const struct user_record *u) {
-  const bool admin = user_has(u, PERM_ADMIN), replicate = user_has(u, PERM_REPLICATE), link = user_has(u, PERM_LINK),
-             reads = user_may_every_key(u, PERM_READ), writes = user_may_every_key(u, PERM_WRITE);
+  const bool has_grant =
+      command_grant_next(u, &(size_t){0}, &(const char *){NULL}) != 0; /* even SET can read, with GET */
+  const bool admin = acl_has_or_is_granted(u, PERM_ADMIN), replicate = user_has(u, PERM_REPLICATE),
+             link = user_has(u, PERM_LINK),
+             reads = (user_has(u, PERM_READ) || has_grant) && patterns_allow_every_key(u, PERM_READ),
+             writes = acl_has_or_is_granted(u, PERM_WRITE) && patterns_allow_every_key(u, PERM_WRITE);
   if (!(u->flags & USER_ON) || !(admin || replicate || link || reads || writes)) return true;
   cJSON *o = cJSON_CreateObject();
   return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "name", u->name) &&
