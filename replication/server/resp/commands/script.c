@@ -87,6 +87,7 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
   if (read_only && (spec->flags & CMD_WRITE || spec->rights & ON_CHANNEL))
     return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
   if (e->job->tracker) tracker_add_keys(e->job->tracker, cmd, spec);
+  if (monitors_exist(&e->job->server->monitors)) monitor_show(e->job->server, e->db, "lua", cmd);
   return key_command_run(key_command, e, cmd);
 }
 

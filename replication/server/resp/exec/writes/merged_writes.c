@@ -61,6 +61,7 @@ struct job *merged_job_create(const struct conn *c, const struct cmd *cmd, uint3
    * point into the input, and those of a command inside another one do not begin with the input. */
   if (bytes >= n || tokens_in_use(&c->tokens) || c->output.mode) return NULL;
   if (events_are_on(c->s->opt.keyspace_events)) return NULL; /* each command must have its own event */
+  if (monitors_exist(&c->s->monitors)) return NULL;          /* MONITOR shows the commands that are dispatched */
   /* A blocked client must get the element of the first command, not the best one of all. */
   if (c->current.spec->flags & CMD_FORMAT_2 && key_waits_any_write(c->s->e)) return NULL;
   if (*data != '*' || c->input.parser.argc != cmd->argc) return NULL;
