@@ -20,7 +20,8 @@ enum call_step {
 struct take_over {
   /* The primary's call. The loop thread owns these while `calling` is set, and the caller otherwise. */
   atomic_bool calling;
-  pthread_cond_t ended; /* with node.role_mu */
+  atomic_bool has_caller; /* a thread is in take_over_ask */
+  pthread_cond_t ended;   /* with node.role_mu */
   uint64_t node_id, ping_until_ns, until_ns;
   enum call_step step;
   struct asker asker;
@@ -50,8 +51,7 @@ static int time_out(void) {
   return dw_fail(DW_TIMEOUT, "the follower has not answered in time");
 }
 
-int take_over_ask(dw_engine *e, uint64_t node_id, uint32_t timeout_ms) {
-  struct node *n = engine_replication(e);
+static int call(struct node *n, uint64_t node_id, uint32_t timeout_ms) {
   struct take_over *t = n->take_over;
   const uint64_t now_ns = node_now(n), until_ns = now_ns + timeout_ms * MS;
   if (t->calling) return time_out();
@@ -66,6 +66,15 @@ int take_over_ask(dw_engine *e, uint64_t node_id, uint32_t timeout_ms) {
   }
   pthread_mutex_unlock(&n->role_mu);
   return t->calling ? time_out() : dw_fail_again(t->rc, &t->why);
+}
+
+int take_over_ask(dw_engine *e, uint64_t node_id, uint32_t timeout_ms) {
+  struct node *n = engine_replication(e);
+  if (atomic_exchange(&n->take_over->has_caller, true))
+    return dw_fail(DW_LOCKED, "a switchover is already in progress");
+  const int rc = call(n, node_id, timeout_ms);
+  n->take_over->has_caller = false;
+  return rc;
 }
 
 static int dial(struct node *n, struct take_over *t) {
@@ -142,7 +151,7 @@ static int start_switchover(struct peer *p, const struct msg_fence *ask) {
   const int rc = change_role_begin(n, &t->promotion);
   if (rc) return rc;
   t->promoting = p->asked_take_over = true;
-  engine_log(n->e, DW_LOG_INFO, "node %s is stopping and has asked this node to take over as primary",
+  engine_log(n->e, DW_LOG_INFO, "node %s has asked this node to take over as primary",
              node_label(n, ask->node_id).text);
   audit_record(atomic_load(&n->membership.audit),
                &(struct audit_event){.event = "command", .via = "node", .address = p->address, .what = "take over"});

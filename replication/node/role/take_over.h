@@ -1,4 +1,4 @@
-/* Lets a primary that is about to close ask a follower to take over. The request is a FENCE on the replication port
+/* Lets a primary ask a follower to take over. The request is a FENCE on the replication port
  * (replication/protocol/README.md), so it needs no client port. The follower then performs an ordinary switchover. */
 #ifndef DW_REPLICATION_NODE_TAKE_OVER_H
 #define DW_REPLICATION_NODE_TAKE_OVER_H
@@ -16,7 +16,7 @@ struct peer;
 #define TAKE_OVER_PING_MS 500u
 
 /* Asks the follower, and blocks until it is the primary, or for at most timeout_ms. Returns DW_UNSUPPORTED if its
- * release does not know the request. For one thread at a time, other than the loop thread. */
+ * release does not know the request. Any thread but the loop thread; DW_LOCKED if another one is asking. */
 int take_over_ask(dw_engine *, uint64_t node_id, uint32_t timeout_ms);
 
 /* The rest is for the loop thread. */
