@@ -54,8 +54,11 @@ static void check_told(const struct user_record *u, const struct words *keys) {
   user_begin(&again, "x", 1, u->id);
   while (next_word(&f, &word, &n)) CHECK(word[0] == '#' || rule_apply(&again, word, n, &tools, catalog()) == DW_OK);
   CHECK(again.flags == u->flags);
-  for (size_t i = 0; i < catalog()->count; i++)
-    CHECK(command_denied(&again, &catalog()->at[i]) == command_denied(u, &catalog()->at[i]));
+  for (const struct acl_command *c = catalog()->at; c < catalog()->at + catalog()->count; c++) {
+    CHECK(command_denied(&again, c) == command_denied(u, c));
+    CHECK(command_within_permissions(u, c) || command_granted(&again, c->name) == command_granted(u, c->name));
+    CHECK(!command_granted(u, c->name) || !command_denied(u, c));
+  }
   for (unsigned right = 1; right < PERMS_ALL; right *= 2) CHECK(user_has(&again, right) == user_has(u, right));
   for (size_t i = 0; i < keys->count; i++) {
     for (unsigned rights = PERM_READ; rights <= READ_AND_WRITE; rights++)

@@ -22,7 +22,7 @@ REFUSED = [
     "dw.force forget 1", "dw.merge stopwaiting other", "dw.merge unlink {}", "dw.merge relink {}", "dw.merge replace other 0000000000000001",
     "dw.merge confirmstarts off",
     "function load x", "function delete x", "function flush", "function restore x",
-    "flushall", "flushdb", "dbsize", "dw.checksum",
+    "flushall", "flushdb", "dbsize", "dw.checksum", "monitor",
 ]
 
 # These succeed, and show no key outside the patterns.
@@ -55,6 +55,7 @@ NO_KEYS = """
     punsubscribe quit readonly readwrite reset role script|exists script|flush script|kill script|load script|show select
     sentinel|ckquorum sentinel|get-master-addr-by-name sentinel|master sentinel|masters sentinel|myid sentinel|replicas
     sentinel|sentinels sentinel|slaves slowlog|len slowlog|reset spublish ssubscribe sunsubscribe time unsubscribe unwatch wait
+    acl|dryrun client|capa failover sentinel|failover sentinel|get-primary-addr-by-name sentinel|primaries sentinel|primary waitaof
 """
 
 

@@ -262,7 +262,7 @@ END_TEST
 
 /* How many clients' commands stay in their input buffers. */
 static int blocked_clients(int fd) {
-  static char got[16384];
+  static char got[32768];
   int n = 0;
   talk_send(fd, "CLIENT LIST\r\n");
   talk_reply(fd, got, sizeof got);

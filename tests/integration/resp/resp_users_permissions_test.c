@@ -50,7 +50,7 @@ static void check_open(const char *name, const char *sub, unsigned asks) {
       " command| sentinel| module|list acl|whoami acl|cat client|getname"
       " client|getredir client|id client|info client|no-evict client|no-touch client|reply client|setinfo "
       "client|setname"
-      " client|caching client|tracking client|trackinginfo ";
+      " waitaof client|capa client|caching client|tracking client|trackinginfo ";
   char whole[64], all[64];
   snprintf(whole, sizeof whole, "%s%s%s", name, *sub ? "|" : "", sub);
   snprintf(all, sizeof all, "%s|", name);

@@ -163,8 +163,8 @@ START_TEST(test_the_last_administrator_stays) {
 END_TEST
 
 START_TEST(test_a_rule_that_is_refused_changes_nothing) {
-  static const char *const rules[] = {"+set",     "-flushal",        "-config|nope", "+config", "-auth", "-",
-                                      "+@pubsub", "\"(~a +@read)\"", "#00",          "-~none",  ">"};
+  static const char *const rules[] = {"+dw.keys", "-flushal",        "-config|nope", "+@hash", "-auth", "-",
+                                      "+@pubsub", "\"(~a +@read)\"", "#00",          "-~none", ">"};
   for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
     MENTIONS(fd, "-ERR Error in ACL SETUSER modifier", "ACL SETUSER app on +@read %s", rules[i]);
   ANSWERS(fd, "*1\r\n$4\r\nroot\r\n", "ACL USERS");

@@ -559,7 +559,7 @@ START_TEST(in_resp3_news_are_pushes_among_the_answers) {
       fd, ">3\r\n$7\r\nmessage\r\n$14\r\n+switch-master\r\n$33\r\nshop 127.0.0.1 6379 10.0.0.2 6379\r\n"
           ">4\r\n$8\r\npmessage\r\n$1\r\n*\r\n$14\r\n+switch-master\r\n$33\r\nshop 127.0.0.1 6379 10.0.0.2 6379\r\n");
   talk(fd, "MGET a b\r\n", "*2\r\n$1\r\n1\r\n_\r\n");
-  ck_assert_ptr_nonnull(strstr(ask("CLIENT LIST\r\n"), " resp=3\n"));
+  ck_assert_ptr_nonnull(strstr(ask("CLIENT LIST\r\n"), " resp=3 "));
 }
 END_TEST
 
