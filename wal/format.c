@@ -138,6 +138,10 @@ static const struct {
      * @block extended-merge: The block has the cluster's first [extended merge record](engine/merge/rules/README.md),
      * or a setting that needs such records. */
     {BLOCK_FEATURE_EXTENDED_MERGE, "extended-merge"},
+    /* @enabled-by field-ttls: The first [TTL of a hash field](docs/guides/expiry.md#hash-fields).
+     * @block field-ttls: The block has the cluster's first [hash with field
+     *   TTLs](engine/collections/README.md#field-ttls). */
+    {BLOCK_FEATURE_FIELD_TTLS, "field-ttls"},
     /* @enabled-by migration: The first `dabbawal load` [from a running Redis server](docs/guides/from-redis.md).
      * @block migration: The block begins or ends a [migration](replication/cli/migrate/README.md). */
     {BLOCK_FEATURE_MIGRATION, "migration"},

@@ -117,7 +117,8 @@ struct block_need {
 #define BLOCK_FEATURE_SPLIT_STRINGS 0x20000u /* the block has the first string in pieces: engine/collections/ */
 #define BLOCK_FEATURE_REBUILT_COLLECTIONS 0x40000u /* the block has the first change that copies its collection: engine/collections/ */
 #define BLOCK_FEATURE_EXTENDED_MERGE 0x80000u /* the block has the first extended merge record: engine/merge/ */
-#define BLOCK_FEATURE_MIGRATION 0x400000u /* the block begins or ends a migration: engine/migration/ */
+#define BLOCK_FEATURE_FIELD_TTLS 0x100000u /* the block has the first hash field with a TTL: engine/collections/ */
+#define BLOCK_FEATURE_MIGRATION 0x200000u /* the block begins or ends a migration: engine/migration/ */
 #define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
 
 uint32_t block_features_known(void); /* the features of this release */

@@ -183,6 +183,7 @@ static bool parse_field(const struct change *c, struct element_cursor at, struct
   if (!map_parse_record(key, e->value, &r)) return false;
   e->field = r.field;
   e->value = r.value;
+  e->deadline_ms = r.deadline_ms;
   if (r.moved)
     e->state = key.data[0] == RECORD_LONG_FIELD && next_logged(c, &at, &next_key, &next) && slice_equal(key, next_key)
                    ? ELEMENT_DELETED

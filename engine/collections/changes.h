@@ -63,6 +63,7 @@ struct changed_element {
   enum element_state state;  /* ELEMENT_UNCHANGED occurs only if the change is `whole` */
   struct slice field;        /* of a hash, or the member of a set or sorted set */
   struct slice value;        /* of a hash field or list element, or a score for zset_score_of; empty if deleted */
+  uint64_t deadline_ms;      /* the expiry time of a hash field, or 0 */
   int64_t position;          /* in a list; subtract list_first_position to get the index. In a string, the offset */
   struct stream_entry entry; /* of a stream; only the ID if deleted */
 };

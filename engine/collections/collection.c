@@ -5,6 +5,7 @@
 #include "engine/collections/collection.h"
 
 #include "engine/collections/encoding.h"
+#include "engine/collections/field_ttl.h"
 #include "engine/collections/records.h"
 #include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
@@ -61,8 +62,9 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
 }
 
 int collection_load(struct collection *c, const struct value_head *head, struct slice in) {
-  const int rc = collection_parse(c, head, &in);
-  return rc || c->large ? rc : buf_splice(&c->inline_records, 0, 0, &in, 1);
+  int rc = collection_parse(c, head, &in);
+  if (rc == DW_OK && !c->large) rc = buf_splice(&c->inline_records, 0, 0, &in, 1);
+  return rc || !field_ttl_count(c) ? rc : field_ttl_hide_expired(c, head->read_ms);
 }
 
 int collection_open(struct collection *c, const struct keyspace *k, uint8_t ns, struct slice key, uint8_t type) {
@@ -80,8 +82,8 @@ void collection_close(struct collection *c) {
 /* The old records lose their owner when the collection is saved, and are then deleted in the background. */
 void collection_clear(struct collection *c) {
   records_free(c);
-  c->large = false;
-  c->count = c->bytes = c->pages = c->id_n = c->unsaved_records = 0;
+  c->large = c->deadlines_changed = false;
+  c->count = c->expired = c->bytes = c->pages = c->id_n = c->unsaved_records = 0;
   memset(c->state, 0, sizeof c->state);
 }
 
@@ -123,8 +125,8 @@ int collection_stage_part(struct collection *c) {
   return rc;
 }
 
-static int put_metadata(struct collection *c, uint64_t deadline_ms) {
-  const struct value_head head = {.type = c->type, .deadline_ms = deadline_ms};
+static int put_metadata(struct collection *c, bool empty) {
+  const struct value_head head = empty ? (struct value_head){.type = c->type} : collection_head(c);
   dw_batch *out = c->keyspace.out;
   uint8_t bytes[METADATA_HEAD_BYTES + COLLECTION_ID_BYTES];
   uint8_t fields = COLLECTION_STATE_FIELDS;
@@ -134,7 +136,7 @@ static int put_metadata(struct collection *c, uint64_t deadline_ms) {
   bytes[n++] =
       (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0) | (c->rebuilt ? FLAG_REBUILT : 0) |
                 (c->moved ? FLAG_MOVED : 0) | (c->large && c->type == VALUE_ZSET ? FLAG_COUNTED : 0));
-  n += varint64_put(bytes + n, c->count);
+  n += varint64_put(bytes + n, collection_stored_count(c));
   n += varint64_put(bytes + n, c->previous_count);
   n += varint64_put(bytes + n, c->large ? c->renewed_ms : c->put_records);
   n += varint64_put(bytes + n, c->bytes);
@@ -164,7 +166,9 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   const struct keyspace *k = &c->keyspace;
   const bool empty = !c->count && c->type != VALUE_STREAM;
   if (empty && !c->exists) return DW_OK;
-  int rc = records_cost(c) >= REBUILD_COST ? collection_consider_rebuild(c, operation) : DW_OK;
+  if (empty && c->expired) collection_clear(c);
+  int rc = c->deadlines_changed ? field_ttl_update_state(c) : DW_OK;
+  if (rc == DW_OK && records_cost(c) >= REBUILD_COST) rc = collection_consider_rebuild(c, operation);
   c->rebuilt = c->is_copy && c->id_n;
   c->moved = c->rebuilt && c->has_moved;
   if (rc == DW_OK && c->rebuilt) rc = collection_stage_part(c);
@@ -175,7 +179,7 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   c->put_records = c->large ? 0 : c->unsaved_records;
   c->renewed_ms = !c->deadline_ms || c->deadline_ms > c->saved_deadline_ms ? c->saved_deadline_ms : 0;
   c->saved_deadline_ms = c->deadline_ms;
-  c->saved_count = c->count;
+  c->saved_count = collection_stored_count(c);
   if (c->type == VALUE_SPLIT) c->state[STATE_LENGTH_BEFORE] = c->saved_bytes;
   c->saved_bytes = c->bytes;
   c->unsaved_records = 0;
@@ -184,10 +188,12 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   rc = batch_check_key(c->key.data, c->key.n);
   if (rc == DW_OK && c->rebuilt) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_REBUILT_COLLECTIONS);
   if (rc == DW_OK) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_COLLECTIONS);
-  if (rc == DW_OK && c->deadline_ms && !empty) rc = ttl_add_hint(k->log, k->out, c->ns, c->key.data);
+  if (rc == DW_OK && field_ttl_count(c)) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_FIELD_TTLS);
+  if (rc == DW_OK && (c->deadline_ms || field_ttl_count(c)) && !empty)
+    rc = ttl_add_hint(k->log, k->out, c->ns, c->key.data);
   if (rc == DW_OK && c->large && !c->id_n) rc = assign_id(c, k->out);
   if (rc == DW_OK && c->large) rc = records_write(c, k->out);
-  if (rc == DW_OK) rc = put_metadata(c, empty ? 0 : c->deadline_ms);
+  if (rc == DW_OK) rc = put_metadata(c, empty);
   return rc || !empty ? rc : delete_key(c);
 }
 

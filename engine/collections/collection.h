@@ -63,6 +63,10 @@ struct collection {
   bool large;
   bool may_stage; /* set it in a new collection that replaces its key, to let a long write log its records in parts */
   uint64_t state[COLLECTION_STATE_FIELDS]; /* belongs to the type; 0 in a new collection */
+  /* A hash's fields that have expired but are still stored (field_ttl.h). They are part of `bytes`, but not of `count`.
+   */
+  uint64_t expired;
+  uint64_t next_expiry_ms; /* the earliest expiry time of the other fields when the hash was opened, or 0 */
 
   /* What the stored metadata says about the command that wrote it, for readers of the log (changes.h). */
   enum collection_operation operation;
@@ -92,7 +96,14 @@ struct collection {
   uint64_t stored_reads;
   struct read_ahead *ahead; /* or NULL */
   struct buf value;         /* the record that was read last */
+  uint64_t read_ms;         /* the time that decides which fields have expired; 0 shows them all */
+  struct buf expired_slots; /* their slots as uint64_t in rising order, once map_at has needed them */
+  bool deadlines_changed;   /* since `state` was last updated */
 };
+
+static inline uint64_t collection_stored_count(const struct collection *c) {
+  return c->count + c->expired;
+}
 
 /* Starts an empty collection for the key, which is borrowed. Saving it replaces whatever the key holds. */
 void collection_init(struct collection *, const struct keyspace *, uint8_t ns, struct slice key, uint8_t type);

@@ -5,7 +5,7 @@
 #include "engine/conditional/long_write.h"
 
 static void copy_totals(struct collection *to, const struct collection *from) {
-  to->count = from->count;
+  to->count = collection_stored_count(from);
   to->bytes = from->bytes;
   memcpy(to->state, from->state, sizeof to->state);
 }
@@ -23,7 +23,8 @@ static int copy_map(struct collection *to, struct collection *from) {
   int rc = DW_OK;
   for (uint64_t i = 0; rc == DW_OK && i < from->count; i++) {
     if ((rc = map_at(from, i, &e))) return rc;
-    rc = to->type == VALUE_ZSET ? zset_put(to, e.field, zset_score_of(e.value)) : map_put(to, e.field, e.value, NULL);
+    rc = to->type == VALUE_ZSET ? zset_put(to, e.field, zset_score_of(e.value))
+                                : map_put_until(to, e.field, e.value, e.deadline_ms, NULL);
   }
   return rc;
 }

@@ -54,6 +54,10 @@ const char *collection_operation_name(enum collection_operation operation) {
       [DID_XCLAIM] = "xclaim",
       [DID_SPLIT] = "split",
       [DID_APPEND] = "append",
+      [DID_HEXPIRE] = "hexpire",
+      [DID_HPERSIST] = "hpersist",
+      [DID_HEXPIRED] = "hexpired",
+      [DID_HSETEX] = "hset",
   };
   return operation && (unsigned)operation < sizeof names / sizeof *names ? names[operation] : "unknown";
 }

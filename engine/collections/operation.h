@@ -54,7 +54,11 @@ enum collection_operation {
   DID_XACK,
   DID_XCLAIM,
   DID_SPLIT, /* stored a plain string in pieces */
-  DID_APPEND
+  DID_APPEND,
+  DID_HEXPIRE, /* set the expiry time of fields */
+  DID_HPERSIST,
+  DID_HEXPIRED, /* removed expired fields */
+  DID_HSETEX    /* set fields together with their expiry time */
 };
 
 /* Returns the operation's name, which is that of the Redis keyspace event where there is one, or "unknown". */

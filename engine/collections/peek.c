@@ -9,6 +9,7 @@
 static bool only_removes(enum collection_operation operation) {
   switch (operation) {
   case DID_HDEL:
+  case DID_HEXPIRED:
   case DID_LPOP:
   case DID_RPOP:
   case DID_LREM:

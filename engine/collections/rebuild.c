@@ -70,7 +70,7 @@ int collection_rebuild(struct collection *c) {
 /* Readers of the log must see the elements that a client has sent. The one of LINSERT is no different from those that
  * it moves. */
 static bool stores_new_elements(const struct collection *c, enum collection_operation saving) {
-  if (c->type != VALUE_LIST && c->type != VALUE_STREAM) return c->count >= c->saved_count;
+  if (c->type != VALUE_LIST && c->type != VALUE_STREAM) return collection_stored_count(c) >= c->saved_count;
   return c->count > c->saved_count && saving != DID_LINSERT;
 }
 

@@ -2,6 +2,7 @@
 #include "engine/collections/records.h"
 
 #include "engine/collections/encoding.h"
+#include "engine/collections/field_ttl.h"
 #include "engine/collections/record_changes.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/long_write.h"
@@ -117,8 +118,10 @@ static int put_inline(struct collection *c, struct slice key, const struct slice
   return rc ? rc : buf_splice(&c->inline_records, p.at, 0, head, 3);
 }
 
+/* The page of a hash's tree needs a bit in unsaved_records too. */
 bool records_fit(const struct collection *c, size_t bytes) {
-  return c->large || (c->count < SMALL_ELEMENTS && c->inline_records.len + bytes <= SMALL_BYTES);
+  const uint64_t records = collection_stored_count(c) + (field_ttl_count(c) != 0);
+  return c->large || (records < SMALL_ELEMENTS && c->inline_records.len + bytes <= SMALL_BYTES);
 }
 
 int records_make_room(struct collection *c, size_t bytes) {
@@ -201,6 +204,7 @@ void records_free(struct collection *c) {
   record_changes_free(&c->changes);
   records_end_read_ahead(c);
   buf_free(&c->inline_records);
+  buf_free(&c->expired_slots);
   free(c->staged_keys);
   c->staged_keys = NULL;
 }

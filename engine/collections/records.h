@@ -12,7 +12,7 @@
 #define STAGE_RECORDS 16384u
 #define STAGE_BYTES (2u << 20)
 
-#define STATE_COUNTS_GENERATION 0 /* in the `state` of a sorted set */
+#define STATE_COUNTS_GENERATION 0 /* in the `state` of a sorted set or a hash */
 
 enum record_kind {
   RECORD_FIELD = 'e',      /* map.c */

@@ -26,7 +26,7 @@ struct tree_cursor {
 /* Positions the cursor before the first key that is at least `from`. In reverse, positions it after the last key that
  * is less than `from`, or after the last key of all if from.data is NULL. `from` must not be from this cursor. */
 int tree_seek(struct tree_cursor *, struct collection *, struct slice from, bool reverse);
-/* For the tree of a sorted set. The first is like tree_seek, to the key that has `rank` others before it in that
+/* Not for a stream's tree. The first is like tree_seek, to the key that has `rank` others before it in that
  * direction. It returns DW_NOT_FOUND if there is none. The second counts the keys that are less than `key`. */
 int tree_seek_rank(struct tree_cursor *, struct collection *, uint64_t rank, bool reverse);
 int tree_rank(struct collection *, struct slice key, uint64_t *rank);

@@ -1,4 +1,4 @@
-/* The counts that let a sorted set's tree find ranks in logarithmic time. See tree.h and tree_page.h.
+/* The counts that let the tree of a sorted set or a hash find ranks in logarithmic time. See tree.h and tree_page.h.
  *
  *   'c' page:u48 -> generation:varint count:varint*
  *
@@ -8,7 +8,12 @@
  *
  * Older releases ignore the counts and do not update them. They do clear a flag in the metadata, which makes this
  * release begin a new generation (collection.c). Counts of another generation are unknown, and writes fill them in. */
+#include "engine/collections/field_ttl.h"
 #include "engine/collections/tree_page.h"
+
+static uint64_t key_count(const struct collection *c) {
+  return c->type == VALUE_HASH ? field_ttl_count(c) : c->count;
+}
 
 /* ---- records --------------------------------------------------------------------------------------- */
 
@@ -103,7 +108,7 @@ int tree_seek_rank(struct tree_cursor *t, struct collection *c, uint64_t rank, b
   struct walk w = {.c = c, .skip = rank, .reverse = reverse};
   struct entry e = {.end = 1};
   if (!rank) return tree_seek(t, c, (struct slice){0}, reverse);
-  int rc = pass(&w, ROOT, MAX_LEVEL, c->count);
+  int rc = pass(&w, ROOT, MAX_LEVEL, key_count(c));
   if (rc == DW_OK && !w.found) rc = DW_NOT_FOUND;
   if (rc == DW_OK) rc = buf_reserve(&w.page, 1);
   for (uint64_t i = 0; rc == DW_OK && i <= w.skip; i++) (void)entry_at(&w.page, e.end, &e);
@@ -131,7 +136,7 @@ static int narrow(struct collection *c, const struct inner *in, unsigned level, 
 }
 
 int tree_rank(struct collection *c, struct slice key, uint64_t *rank) {
-  struct extent x = {0, c->count, true, true};
+  struct extent x = {0, key_count(c), true, true};
   struct buf page = {0};
   struct entry e = {.child = ROOT};
   struct inner in;

@@ -92,7 +92,7 @@ static inline size_t first_unknown(const struct counts *k) {
 }
 
 static inline bool has_counts(const struct collection *c, unsigned level) {
-  return level >= 2 && c->type == VALUE_ZSET;
+  return level >= 2 && c->type != VALUE_STREAM;
 }
 int counts_read(struct collection *, uint64_t number, const struct buf *page, struct counts *);
 int counts_write(struct collection *, uint64_t number, const uint64_t *of, size_t n); /* deletes them if n is 0 */

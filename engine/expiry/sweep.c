@@ -24,6 +24,7 @@
 
 int sweep_open(dw_engine *e) {
   if (!(e->sweep = calloc(1, sizeof *e->sweep))) return dw_fail_nomem(sizeof *e->sweep);
+  e->sweep->engine = e;
   pthread_mutex_init(&e->sweep->mu, NULL);
   return e->opt.max_bytes ? sweep_evict_open(e) : DW_OK;
 }
@@ -57,6 +58,7 @@ static uint64_t take_value(struct sweep_record *r, uint64_t tag, const void *val
   r->renamed = collection && c.renamed;
   r->staged = collection && c.staged;
   r->deadline_ms = head.deadline_ms;
+  r->first_field_ms = head.first_field_ms;
   return r->klen + n - skip;
 }
 
@@ -79,7 +81,7 @@ void sweep_applied(dw_engine *e, const struct store_body *bodies, size_t n) {
       const uint64_t stored = take_value(&r, tag, op.val, op.vlen, s->eviction != NULL);
       if (s->eviction) sweep_evict_put(e, &r, stored + element_bytes);
       element_bytes = 0;
-      if (!r.deadline_ms) continue;
+      if (!sweep_due_ms(&r)) continue;
       if (!locked) pthread_mutex_lock(&s->mu);
       locked = true;
       sweep_expired_add(s, &r);
@@ -140,7 +142,8 @@ int sweep_walk(struct sweep *s, struct store *store, struct sweep_walk *w, dw_ra
     s->work += work;
     if (!should_delete(arg, &r)) continue;
     s->useful += work;
-    rc = add_candidate(s, &r);
+    if (!s->eviction_turn && !deadline_passed(r.deadline_ms, s->now_ms)) rc = sweep_fields_prepare(s, &r);
+    if (rc == DW_OK) rc = add_candidate(s, &r);
   }
   if (rc == DW_OK) rc = it->ops->iter_status(it);
   it->ops->iter_destroy(it);
@@ -152,7 +155,7 @@ int sweep_walk(struct sweep *s, struct store *store, struct sweep_walk *w, dw_ra
 static int delete_candidates(struct sweep *s, struct write_view *v, bool expired, dw_batch *out) {
   size_t at = 0;
   for (struct candidates *d; (d = next_candidate(s, &at));) {
-    if (deadline_passed(d->record.deadline_ms, s->now_ms) != expired) continue;
+    if (d->record.expired_fields || deadline_passed(d->record.deadline_ms, s->now_ms) != expired) continue;
     int rc = write_view_check_unchanged(v, d->record.ns, d->key, d->record.klen, &s->point);
     if (rc == DW_OK && expired) rc = write_view_check_expiry(v, d->record.ns, d->key, d->record.klen);
     d->should_delete = rc == DW_OK && !write_view_is_locked(v, d->record.ns, d->key, d->record.klen);
@@ -162,9 +165,18 @@ static int delete_candidates(struct sweep *s, struct write_view *v, bool expired
   return DW_OK;
 }
 
+static int remove_fields(struct sweep *s, struct write_view *v, dw_batch *out) {
+  size_t at = 0;
+  int rc = DW_OK;
+  for (struct candidates *d; rc == DW_OK && (d = next_candidate(s, &at));)
+    if (d->record.expired_fields) rc = sweep_fields_remove(s, &d->record, v, out, &d->should_delete);
+  return rc;
+}
+
 /* swept.h describes the order of the deletes and the extension. */
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
-  int rc = delete_candidates(arg, v, true, out);
+  int rc = remove_fields(arg, v, out);
+  if (rc == DW_OK) rc = delete_candidates(arg, v, true, out);
   const uint32_t expired = out->ops;
   if (rc == DW_OK) rc = delete_candidates(arg, v, false, out);
   if (rc || !out->ops || write_view_format(v) < BATCH_NEWER_BLOCK) return rc;
@@ -176,15 +188,15 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
  * write may never commit. */
 static void finish_step(dw_engine *e, int rc) {
   struct sweep *s = e->sweep;
-  uint64_t expired = 0, evicted = 0;
+  uint64_t expired = 0, evicted = 0, hashes = 0;
   size_t at = 0;
   if (s->orphans_turn) sweep_orphans_finish(e, rc);
   pthread_mutex_lock(&s->mu);
   for (struct candidates *d; (d = next_candidate(s, &at));) {
     if (rc == DW_OK && d->should_delete) {
-      ++*(deadline_passed(d->record.deadline_ms, s->now_ms) ? &expired : &evicted);
+      ++*(d->record.expired_fields ? &hashes : deadline_passed(d->record.deadline_ms, s->now_ms) ? &expired : &evicted);
       if (s->eviction_turn) eviction_evicted(s->eviction, d->record.bytes);
-    } else if (d->record.deadline_ms) {
+    } else if (sweep_due_ms(&d->record)) {
       sweep_expired_add(s, &d->record);
     }
   }
@@ -192,7 +204,7 @@ static void finish_step(dw_engine *e, int rc) {
   atomic_fetch_add(&s->expired, expired);
   atomic_fetch_add(&s->evicted, evicted);
   if (s->eviction && s->eviction->phase != EVICTION_MEASURING) atomic_store(&s->measured_size, s->eviction->bytes);
-  if (rc || (s->candidates.len && !expired && !evicted))
+  if (rc || (s->candidates.len && !expired && !evicted && !hashes))
     s->again_ns = engine_now_ns(e) + (rc ? AGAIN_NS : NO_PROGRESS_NS);
   buf_free(&s->candidates);
 }

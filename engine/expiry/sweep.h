@@ -1,5 +1,5 @@
-/* The sweep runs on the primary. It deletes expired keys, evicts keys when the size limit is exceeded, and deletes the
- * records that deleted collections leave behind (sweep_orphans.c). Readers never wait for it.
+/* The sweep runs on the primary. It deletes expired keys and hash fields, evicts keys when the size limit is exceeded,
+ * and deletes the records that deleted collections leave behind (sweep_orphans.c). Readers never wait for it.
  *
  *   applier --puts---> expiry_map.h ------> sweep_expired.c --+
  *           \-bytes--> eviction_policy.h -> sweep_evict.c ----+--> keys --> one conditional write
@@ -45,9 +45,16 @@ struct sweep_record {
   const char *key;
   size_t klen;
   uint64_t deadline_ms, bytes; /* bytes: the size of the key plus the value, or plus a collection's elements */
+  uint64_t first_field_ms;     /* as in struct value_head */
+  uint64_t expired_fields;     /* if not 0, the sweep removes up to this many fields instead of the key */
   bool renamed;                /* a collection got this key through its last change */
   bool staged;                 /* as in struct collection_summary */
 };
+
+/* Returns the time at which the key or one of its fields expires, or 0. */
+static inline uint64_t sweep_due_ms(const struct sweep_record *r) {
+  return earlier_expiry(r->deadline_ms, r->first_field_ms);
+}
 
 /* A position in the search for orphaned collections. */
 struct orphan_cursor {
@@ -67,6 +74,7 @@ struct orphans {
 };
 
 struct sweep {
+  dw_engine *engine;
   pthread_mutex_t mu;     /* taken after all other locks and never held during I/O */
   struct expiry_map *due; /* guarded by mu; NULL until the first TTL is seen */
   bool unknown;           /* guarded by mu; the store may have TTLs that `due` lacks */
@@ -87,6 +95,7 @@ struct sweep {
   struct expiry_span span; /* the span being scanned, removed from the map; none if its due_ms is 0 */
   struct sweep_walk due_walk;
   uint64_t due_again_ns;
+  dw_snapshot *fields_snapshot; /* during a step that has met expired fields, or NULL */
 
   struct eviction *eviction; /* NULL if there is no size limit */
   struct sweep_walk eviction_walk;
@@ -103,6 +112,12 @@ int sweep_walk(struct sweep *, struct store *, struct sweep_walk *, dw_range,
 void sweep_expired_add(struct sweep *, const struct sweep_record *); /* requires the sweep's mu */
 uint64_t sweep_expired_next(dw_engine *); /* a monotonic time; UINT64_MAX if nothing is due */
 int sweep_expired_step(dw_engine *, struct store *);
+
+/* sweep_fields.c. The first sets `expired_fields` of a hash that the walk has chosen, and adds to the step's work. The
+ * second removes them in the sweep's write, and sets *changed if there were any. */
+int sweep_fields_prepare(struct sweep *, struct sweep_record *);
+int sweep_fields_remove(const struct sweep *, const struct sweep_record *, struct write_view *, dw_batch *out,
+                        bool *changed);
 
 /* sweep_evict.c */
 int sweep_evict_open(dw_engine *);

@@ -34,7 +34,7 @@ void sweep_expired_add(struct sweep *s, const struct sweep_record *r) {
   struct expiry_span span;
   expiry_key_make(&span.first, r->ns, r->key, r->klen);
   span.last = span.first;
-  span.due_ms = r->deadline_ms;
+  span.due_ms = sweep_due_ms(r);
   add_span(s, &span);
 }
 
@@ -103,11 +103,11 @@ static bool is_held_back(const struct survivors *l, const struct sweep_record *r
 static bool has_expired(void *arg, const struct sweep_record *r) {
   struct survivors *l = arg;
   expiry_key_make(&l->seen, r->ns, r->key, r->klen);
-  const bool is_due = deadline_passed(r->deadline_ms, l->s->now_ms);
+  const bool is_due = deadline_passed(sweep_due_ms(r), l->s->now_ms);
   if (is_due && !is_held_back(l, r)) return true;
-  const uint64_t due_ms = is_due ? l->s->now_ms + HELD_MS : r->deadline_ms;
+  const uint64_t due_ms = is_due ? l->s->now_ms + HELD_MS : sweep_due_ms(r);
   if (++l->records > SPAN_RECORDS || ++l->gap > SPAN_GAP) return_span(l->s, &l->span);
-  if (!r->deadline_ms) return false;
+  if (!due_ms) return false;
   if (!l->span.due_ms) l->span.first = l->seen, l->span.due_ms = UINT64_MAX, l->records = 0;
   if (due_ms < l->span.due_ms) l->span.due_ms = due_ms;
   l->span.last = l->seen;
@@ -142,6 +142,8 @@ int sweep_expired_step(dw_engine *e, struct store *store) {
   int rc = swap_unknown(s, false) ? read_hints(s, store) : DW_OK;
   if (rc) swap_unknown(s, true);
   while (rc == DW_OK && s->work < SWEEP_STEP_WORK && take(s)) rc = walk_span(e, store);
+  dw_snapshot_destroy(s->fields_snapshot);
+  s->fields_snapshot = NULL;
   const uint64_t wasted = s->work > SCANS_PER_EXPIRY * s->useful ? s->work - SCANS_PER_EXPIRY * s->useful : 0;
   s->due_again_ns = engine_now_ns(e) + wasted * WASTED_SCAN_NS + (s->work < SWEEP_STEP_WORK ? GATHER_NS : 0);
   return rc;

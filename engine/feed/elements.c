@@ -39,6 +39,7 @@ int describe_element(dw_change *out, const struct changed_element *e, struct buf
   out->field = bytes_of(e->field);
   out->list_position = e->position;
   if (e->state == ELEMENT_DELETED || out->type == DW_TYPE_SET) return DW_OK;
+  out->field_deadline_ms = e->deadline_ms;
   if (out->type == DW_TYPE_ZSET)
     out->score = zset_score_of(e->value);
   else
@@ -69,7 +70,7 @@ void describe_group_record(dw_change *out, const struct stream_record *r, bool r
 /* ---- listing --------------------------------------------------------------------------------------- */
 
 int lister_begin(struct element_lister *l, dw_snapshot *snapshot, uint8_t ns, const dw_iter *it) {
-  const struct value_head head = {.type = engine_iter_type(it), .deadline_ms = dw_iter_deadline(it)};
+  const struct value_head head = engine_iter_head(it);
   struct slice key, value;
   key.data = (const uint8_t *)dw_iter_key(it, &key.n);
   value.data = (const uint8_t *)dw_iter_value(it, &value.n);
@@ -151,6 +152,7 @@ int lister_next(struct element_lister *l, dw_change *out) {
     rc = map_at(c, l->index, &l->entry);
     e.field = l->entry.field;
     e.value = l->entry.value;
+    e.deadline_ms = l->entry.deadline_ms;
   }
   l->index++;
   return rc ? rc : describe_element(out, &e, &l->fields);

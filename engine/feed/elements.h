@@ -29,7 +29,8 @@ struct element_lister {
   struct buf fields;
 };
 
-/* Begins with the collection at the iterator, which belongs to the snapshot and must not move during the listing. */
+/* Begins with the collection at the iterator, which belongs to the snapshot and must not move during the listing.
+ * Expired fields are listed if the iterator shows expired keys. */
 int lister_begin(struct element_lister *, dw_snapshot *, uint8_t ns, const dw_iter *);
 /* Adds the next element to a change that already has its key and its type. Returns DW_NOT_FOUND at the end. */
 int lister_next(struct element_lister *, dw_change *);

@@ -6,7 +6,7 @@
  * log, the store and the caches still handle ordinary puts.
  *
  *   value  := tag:8  type:u8  n:u8  fields:n  bytes
- *   fields := deadline:u64  first_reserved:u64
+ *   fields := deadline:u64  first_reserved:u64  first_field_expiry:u64  last_field_expiry:u64
  *
  * A missing field is 0. A reader skips fields that it does not know. */
 #ifndef DW_ENGINE_FORMAT_VALUE_HEADER_H
@@ -17,7 +17,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#define VALUE_HEAD_BYTES 26u /* the largest header that this release writes; one that it reads can have 265 bytes */
+#define VALUE_HEAD_BYTES 42u /* the largest header that this release writes; one that it reads can have 265 bytes */
 
 /* The types of values. The numbers are stored. All but VALUE_BYTES, a string, are collections (engine/collections/).
  * Reads present VALUE_SPLIT as a string. */
@@ -30,6 +30,11 @@ struct value_head {
   uint8_t type;
   uint64_t deadline_ms;    /* expiry time since the Unix epoch, or 0 for none */
   uint64_t first_reserved; /* for a counter, the LSN of its first reservation (reservations.h), or 0 */
+  uint64_t first_field_ms; /* for a hash, the earliest expiry time of a field, or 0 */
+  uint64_t last_field_ms;  /* the latest one if all fields have a TTL, and otherwise 0 */
+  /* Not stored: the time that the read has compared with the expiry time, or 0 if it shows expired values. The fields
+   * of a hash are compared with the same time. */
+  uint64_t read_ms;
 };
 
 static inline bool value_needs_head(const struct value_head *head) {
@@ -45,6 +50,11 @@ static inline bool deadline_passed(uint64_t deadline_ms, uint64_t now_ms) {
 /* Returns the earlier of two expiry times, where 0 means never. */
 static inline uint64_t earlier_expiry(uint64_t a_ms, uint64_t b_ms) {
   return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms;
+}
+
+/* Returns the time after which reads treat the key as missing, or 0 for never. A hash ends with its last field. */
+static inline uint64_t value_expiry_ms(const struct value_head *head) {
+  return earlier_expiry(head->deadline_ms, head->last_field_ms);
 }
 
 /* Returns true if the value begins with the tag. A tag of 0 means that the cluster has none yet. */

@@ -128,6 +128,7 @@ static void add_content(struct line *l, const dw_change *c) {
     (isinf(c->score) ? add_string : add_literal)(l, "score", record_score(c->score).text);
   } else if (c->type != DW_TYPE_SET) {
     add_bytes(l, "value", c->value);
+    if (c->field_deadline_ms) add_number(l, "field_expires_ms", c->field_deadline_ms);
   }
 }
 

@@ -133,6 +133,7 @@ static void set_content(struct row *r, const dw_change *c) {
     break;
   default:
     if (c->type == DW_TYPE_ZSET) set_number(r, VALUE, record_score(c->score));
+    if (c->field_deadline_ms) set_number(r, ID, record_unsigned(c->field_deadline_ms));
   }
 }
 

@@ -1,4 +1,5 @@
-/* The RESP format of `dabbawal export`: commands that Redis 7.0 and dabbawal both accept. It differs from what the
+/* The RESP format of `dabbawal export`: commands that Redis 7.0 and dabbawal both accept, except that field TTLs need
+ * Redis 7.4 or Valkey 9. It differs from what the
  * loader sends (load_value.h) only in consumers and pending entries, because Redis has no DW.XRESTORE. */
 #include "engine/collections/encoding.h"
 #include "replication/cli/export/export_format.h"
@@ -64,7 +65,8 @@ static int write_item(struct export_writer *w, const dw_change *c) {
                           .type = (uint8_t)c->type,
                           .element = slice_of(c->type == DW_TYPE_LIST ? c->value : c->field),
                           .value = slice_of(c->value),
-                          .score = c->score};
+                          .score = c->score,
+                          .deadline_ms = c->field_deadline_ms};
   int rc = DW_OK;
   if (c->kind == DW_CHANGE_COLLECTION) {
     item.kind = RDB_STATE;

@@ -2,6 +2,7 @@
  * (load_ttl.h), and those that Redis 8 and Valkey 9 have added. A server logs a conditional write only if it has taken
  * effect, so conditions can be left out. */
 #include "replication/cli/load/load_parse.h"
+#include "replication/server/rdb/payload.h"
 
 /* The stream commands whose effect depends on the state of the consumer groups. ARGV is the command without its key.
  * With ACKED, an entry is deleted only if every group has read and acknowledged it. With DELREF, it is also removed
@@ -78,11 +79,6 @@ static int send_as(struct load_parser *p, const char *name, const struct cmd *cm
   return load_command_send(&p->command);
 }
 
-static int ignore(struct load_parser *p, const struct cmd *cmd) {
-  (void)p, (void)cmd;
-  return DW_OK;
-}
-
 /* ---- strings and expiry times ---------------------------------------------------------------------- */
 
 static void add_deadline(struct load_parser *p, const struct cmd *cmd, size_t i, long long unit_ms) {
@@ -95,13 +91,14 @@ static void add_deadline(struct load_parser *p, const struct cmd *cmd, size_t i,
                                                                                         : (uint64_t)(time * unit_ms)));
 }
 
-/* PEXPIREAT, and RESTORE, which is logged with ABSTTL. */
+static bool has_absolute_ttl(const struct cmd *restore) {
+  size_t i = 4;
+  while (i < restore->argc && !cmd_is(restore, i, "ABSTTL")) i++;
+  return i < restore->argc;
+}
+
+/* PEXPIREAT, and RESTORE with ABSTTL. */
 static int with_deadline(struct load_parser *p, const struct cmd *cmd) {
-  if (cmd_is(cmd, 0, "RESTORE")) {
-    size_t i = 4;
-    while (i < cmd->argc && !cmd_is(cmd, i, "ABSTTL")) i++;
-    if (i >= cmd->argc) return send_as(p, "RESTORE", cmd, 2);
-  }
   add_arguments(p, cmd, 0, 2);
   add_deadline(p, cmd, 2, 1);
   add_arguments(p, cmd, 3, cmd->argc);
@@ -152,28 +149,70 @@ static int del(struct load_parser *p, const struct cmd *cmd) {
 
 /* ---- hashes ---------------------------------------------------------------------------------------- */
 
-static int refuse_field_ttl(struct load_parser *p, const struct cmd *cmd) {
-  load_refuse(p, &(struct slice){cmd->argv[1], cmd->argl[1]}, "has", "command that sets a hash field TTL");
-  return DW_OK;
+static void add_field_deadline(struct load_parser *p, const struct cmd *cmd, size_t i, long long unit_ms) {
+  long long time;
+  if (cmd_int(cmd, i, &time) && time > 0 && time <= INT64_MAX / unit_ms)
+    load_command_format(&p->command, "%llu", (unsigned long long)load_postpone_field(p, (uint64_t)(time * unit_ms)));
+  else
+    add_arguments(p, cmd, i, i + 1);
 }
 
-static int hgetdel(struct load_parser *p, const struct cmd *cmd) {
-  return send_as(p, "HDEL", cmd, 4);
+static int hpexpireat(struct load_parser *p, const struct cmd *cmd) {
+  add_arguments(p, cmd, 0, 2);
+  add_field_deadline(p, cmd, 2, 1);
+  add_arguments(p, cmd, 3, cmd->argc);
+  return load_command_send(&p->command);
 }
 
+/* Options may also follow the fields. */
 static int hsetex(struct load_parser *p, const struct cmd *cmd) {
-  size_t i = 2;
-  for (; i < cmd->argc && !cmd_is(cmd, i, "FIELDS"); i++)
-    if (cmd_is(cmd, i, "PXAT") || cmd_is(cmd, i, "EXAT") || cmd_is(cmd, i, "PX") || cmd_is(cmd, i, "EX"))
-      return refuse_field_ttl(p, cmd);
-  /* Options may also follow the fields. */
-  long long count = 0;
-  if (i + 1 >= cmd->argc || !cmd_int(cmd, i + 1, &count) || count < 1 || (size_t)count > (cmd->argc - i - 2) / 2)
-    return send_as(p, "HSETEX", cmd, 2);
-  const size_t end = i + 2 + 2 * (size_t)count;
-  for (size_t k = end; k < cmd->argc; k++)
-    if (cmd_int(cmd, k, &count)) return refuse_field_ttl(p, cmd);
-  return send_as(p, "HSET", &(struct cmd){end, cmd->argv, cmd->argl}, i + 2);
+  add_arguments(p, cmd, 0, 2);
+  for (size_t i = 2, end; i < cmd->argc; i = end) {
+    const size_t left = cmd->argc - i - 1;
+    const bool seconds = cmd_is(cmd, i, "EXAT");
+    long long count;
+    end = i + 1;
+    if (left && (seconds || cmd_is(cmd, i, "PXAT"))) {
+      load_command_word(&p->command, "PXAT");
+      add_field_deadline(p, cmd, end++, seconds ? 1000 : 1);
+      continue;
+    }
+    if (left && cmd_is(cmd, i, "FIELDS") && cmd_int(cmd, i + 1, &count) && (size_t)count <= (left - 1) / 2)
+      end += 1 + 2 * (size_t)count;
+    add_arguments(p, cmd, i, end);
+  }
+  return load_command_send(&p->command);
+}
+
+static int find_field_ttl(void *found, const struct rdb_item *item) {
+  *(bool *)found |= item->deadline_ms != 0;
+  return item->type == VALUE_HASH && item->kind != RDB_REFUSED ? DW_OK : DW_NOT_FOUND;
+}
+
+struct restored_hash {
+  struct load_parser *p;
+  struct slice key;
+  uint64_t deadline_ms;
+};
+
+static int send_restored_item(void *arg, const struct rdb_item *item) {
+  const struct restored_hash *h = arg;
+  struct rdb_item sent = *item;
+  sent.deadline_ms = load_postpone_field(h->p, item->deadline_ms);
+  return load_value_item(&h->p->dump_value, h->key, h->deadline_ms, &sent);
+}
+
+/* The times in a payload cannot be postponed, so a hash with field TTLs is sent in pieces if its times must be. */
+static int restore(struct load_parser *p, const struct cmd *cmd) {
+  const struct slice payload = argument(cmd, 3);
+  bool has_field_ttl = false;
+  long long ttl;
+  if (!cmd_int(cmd, 2, &ttl) || ttl < 0 || (ttl && !has_absolute_ttl(cmd)) ||
+      rdb_payload_items(payload, find_field_ttl, &has_field_ttl) || !has_field_ttl || !rdb_payload_is_intact(payload) ||
+      load_postpone_field(p, 1) == 1)
+    return has_absolute_ttl(cmd) ? with_deadline(p, cmd) : send_as(p, "RESTORE", cmd, 2);
+  struct restored_hash h = {p, argument(cmd, 1), ttl ? load_postpone(p, (uint64_t)ttl) : 0};
+  return rdb_payload_items(payload, send_restored_item, &h);
 }
 
 /* ---- streams --------------------------------------------------------------------------------------- */
@@ -257,9 +296,9 @@ load_rewrite_fn load_find_rewrite(const struct cmd *cmd) {
     size_t min_argc;
     load_rewrite_fn rewrite;
   } rules[] = {
-      {"SET", 5, set}, {"PEXPIREAT", 3, with_deadline}, {"RESTORE", 4, with_deadline}, {"MSETEX", 4, msetex},
+      {"SET", 5, set}, {"PEXPIREAT", 3, with_deadline}, {"RESTORE", 4, restore}, {"MSETEX", 4, msetex},
       {"DELEX", 2, del}, {"DELIFEQ", 3, del},
-      {"HSETEX", 6, hsetex}, {"HGETDEL", 5, hgetdel}, {"HPEXPIREAT", 6, refuse_field_ttl}, {"HPERSIST", 5, ignore},
+      {"HSETEX", 6, hsetex}, {"HPEXPIREAT", 6, hpexpireat},
       {"XADD", 5, add_or_trim}, {"XTRIM", 4, add_or_trim},
       {"XDELEX", 5, run_script}, {"XACKDEL", 6, run_script}, {"XNACK", 7, run_script},
       {"XCFGSET", 2, omit_idempotency}, {"XIDMPRECORD", 2, omit_idempotency},

@@ -38,6 +38,25 @@ static int send_string(struct load_command *c, struct slice key, struct slice va
   return load_command_send(c);
 }
 
+/* Redis 7.4 has this command, but not HSETEX. */
+static int send_field_expiry(struct load_command *c, struct slice key, const struct rdb_item *item) {
+  const int rc = load_command_send(c);
+  if (rc) return rc;
+  begin(c, "HPEXPIREAT", key);
+  load_command_format(c, "%llu", (ull)item->deadline_ms);
+  load_command_word(c, "FIELDS");
+  load_command_word(c, "1");
+  load_command_add(c, item->element);
+  return load_command_send(c);
+}
+
+static int send_function(struct load_command *c, struct slice code) {
+  load_command_word(c, "FUNCTION");
+  load_command_word(c, "LOAD");
+  begin(c, "REPLACE", code);
+  return load_command_send(c);
+}
+
 static int add_element(struct load_command *c, struct slice key, const struct rdb_item *item) {
   static const char *const names[] = {
       [VALUE_HASH] = "HSET", [VALUE_LIST] = "RPUSH", [VALUE_SET] = "SADD", [VALUE_ZSET] = "ZADD"};
@@ -45,7 +64,7 @@ static int add_element(struct load_command *c, struct slice key, const struct rd
   if (item->type == VALUE_ZSET) load_command_format(c, "%.17g", item->score);
   load_command_add(c, item->element);
   if (item->type == VALUE_HASH) load_command_add(c, item->value);
-  return send_if_full(c);
+  return item->deadline_ms ? send_field_expiry(c, key, item) : send_if_full(c);
 }
 
 /* ---- streams --------------------------------------------------------------------------------------- */
@@ -123,6 +142,7 @@ static int end_value(struct load_value *v, struct slice key, uint64_t deadline_m
 int load_value_item(struct load_value *v, struct slice key, uint64_t deadline_ms, const struct rdb_item *item) {
   struct load_command *c = v->command;
   if (item->kind == RDB_OMITTED) return DW_OK;
+  if (item->kind == RDB_FUNCTION) return send_function(c, item->value);
   if (item->kind == RDB_STRING) return send_string(c, key, item->value, deadline_ms);
   if (item->kind == RDB_END || item->kind == RDB_REFUSED)
     return end_value(v, key, deadline_ms, item->kind == RDB_REFUSED);
@@ -167,9 +187,9 @@ static int drain(void *arg, struct buf *out) {
 
 int load_collection(struct collection *c, struct slice key, load_send_fn send, void *arg) {
   struct load_command command = {.send = send, .arg = arg};
-  struct transfer t = {{.sink = on_item, .arg = &t}, {.command = &command}, key, c->deadline_ms};
+  struct transfer t = {{.sink = on_item, .arg = &t, .valkey = true}, {.command = &command}, key, c->deadline_ms};
   struct rdb_writer writer = {.drain = drain, .arg = &t};
-  int rc = rdb_value_begin(&t.reader, (uint8_t)rdb_type_of(c->type));
+  int rc = rdb_value_begin(&t.reader, (uint8_t)rdb_type_of(c));
   if (rc == DW_OK) rc = rdb_write_collection(&writer, c);
   if (rc == DW_OK) rc = rdb_value_feed(&t.reader, &(struct slice){writer.out.data, writer.out.len});
   rdb_value_free(&t.reader);

@@ -8,6 +8,7 @@
 
 #define RDB_MORE DW_WOULD_BLOCK /* the input ends too early; the caller must go back to where the call began */
 #define RDB_WRITTEN_VERSION 10u /* Redis 7.0 */
+#define RDB_VALKEY_VERSION 80u  /* Valkey 9.0; earlier releases use the versions of Redis */
 #define RDB_FOOTER_BYTES 10u
 #define RDB_ID_BYTES 16u /* a stream ID as two big-endian numbers */
 
@@ -18,7 +19,8 @@ enum rdb_type {
   RDB_TYPE_SET = 2,
   RDB_TYPE_HASH = 4,
   RDB_TYPE_ZSET = 5,
-  RDB_TYPE_STREAM = 19
+  RDB_TYPE_STREAM = 19,
+  RDB_TYPE_VALKEY_HASH = 22 /* with field TTLs; the number has another meaning in Redis's versions */
 };
 
 /* The flags of an entry in a node of a stream. */

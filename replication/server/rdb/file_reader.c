@@ -17,10 +17,16 @@ static int on_item(void *arg, const struct rdb_item *item) {
   const struct slice key = buf_slice(&f->key);
   if (f->type == AUX && item->kind == RDB_STRING && (is(key, "aof-base") || is(key, "aof-preamble")))
     f->of_aof |= is(item->value, "1");
-  return f->has_key || item->kind == RDB_REFUSED ? f->item(f->arg, item) : DW_OK;
+  return f->has_key || item->kind == RDB_REFUSED || item->kind == RDB_FUNCTION ? f->item(f->arg, item) : DW_OK;
+}
+
+/* Valkey 9.2 can compress a whole dump. It then begins with "VCS", the version 1 and the number of the codec. */
+static bool is_compressed(const uint8_t *header) {
+  return memcmp(header, "VCS\1", 4) == 0;
 }
 
 bool rdb_file_begins(const uint8_t *p, size_t n) {
+  if (n > HEADER_BYTES && is_compressed(p)) return true;
   if (n <= HEADER_BYTES || (memcmp(p, "REDIS0", 6) != 0 && memcmp(p, "VALKEY", 6) != 0)) return false;
   for (size_t i = 6; i < HEADER_BYTES; i++)
     if (p[i] < '0' || p[i] > '9') return false;
@@ -30,6 +36,11 @@ bool rdb_file_begins(const uint8_t *p, size_t n) {
 static int read_header(struct rdb_file *f, struct slice *in) {
   const uint8_t *p = rdb_take(in, HEADER_BYTES);
   if (!p) return RDB_MORE;
+  if (is_compressed(p))
+    return dw_fail(DW_UNSUPPORTED,
+                   "Valkey has compressed the whole dump%s, which is not supported; run CONFIG SET rdbcompression yes "
+                   "there, and save the dump again",
+                   p[4] == 1 ? " with LZ4" : "");
   for (size_t i = 6; i < HEADER_BYTES; i++) f->version = 10 * f->version + (p[i] & 15u);
   f->value = (struct rdb_value){.sink = on_item, .arg = f, .valkey = p[0] == 'V'};
   f->state = RDB_AT_ENTRY;

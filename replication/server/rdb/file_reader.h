@@ -13,7 +13,7 @@
 /* Zero-initialize the struct, and set the first three fields. Do not move it afterwards. */
 struct rdb_file {
   int (*database)(void *arg, uint64_t db);
-  rdb_item_fn item; /* gets the items of each key, and a refusal for each entry without a key that holds data */
+  rdb_item_fn item; /* gets the items of each key, each function library, and a refusal for other data without a key */
   void *arg;
 
   /* The callbacks may read these. */
@@ -31,8 +31,8 @@ struct rdb_file {
   struct rdb_value value;
 };
 
-/* Returns whether the bytes begin with the header of a dump. Also returns false if there are too few to tell. A header
- * contains no newline. */
+/* Returns whether the bytes begin with the header of a dump, which may be a compressed one that cannot be read. Also
+ * returns false if there are too few to tell. A header contains no newline. */
 bool rdb_file_begins(const uint8_t *, size_t n);
 /* Reads as much as possible, until the state is RDB_DONE, and sets *used. Pass the unused bytes again, followed by
  * more. Fails with DW_CORRUPT, DW_UNSUPPORTED, DW_NO_MEMORY or the error of a callback. */

@@ -13,6 +13,7 @@
 #include "engine/collections/encoding.h"
 
 #define UNKNOWN_COUNT UINT64_MAX
+#define LONG_STRING_HEAD_BYTES 5u
 
 static int malformed(const struct packed *p) {
   static const char *const problems[] = {"a listpack is malformed", "a ziplist is malformed", "a zipmap is malformed",
@@ -142,10 +143,16 @@ static int append_item(struct buf *out, struct slice encoding, struct slice data
   return buf_splice(out, out->len, 0, (const struct slice[]){encoding, data, {back, size}}, 3);
 }
 
+/* Valkey 9.1 and later versions of Redis expect no extra zero. No other encoding of such a string has another size. */
+bool listpack_is_ambiguous(struct slice text) {
+  const uint64_t item_bytes = LONG_STRING_HEAD_BYTES + text.n;
+  return item_bytes == (1u << 14) - 1 || item_bytes == (1u << 21) - 1 || item_bytes == (1u << 28) - 1;
+}
+
 int listpack_append_string(struct buf *out, struct slice text) {
-  uint8_t encoding[5] = {text.n < 64 ? (uint8_t)(0x80 | text.n) : 0xf0};
+  uint8_t encoding[LONG_STRING_HEAD_BYTES] = {text.n < 64 ? (uint8_t)(0x80 | text.n) : 0xf0};
   put_u32(encoding + 1, (uint32_t)text.n);
-  return append_item(out, (struct slice){encoding, text.n < 64 ? 1 : 5}, text);
+  return append_item(out, (struct slice){encoding, text.n < 64 ? 1 : sizeof encoding}, text);
 }
 
 int listpack_append_number(struct buf *out, int64_t number) {

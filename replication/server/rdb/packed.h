@@ -34,5 +34,8 @@ int packed_next_number(struct packed *, int64_t *);
 /* These append an item to a listpack. They return DW_OK or DW_NO_MEMORY. */
 int listpack_append_string(struct buf *, struct slice);
 int listpack_append_number(struct buf *, int64_t);
+/* Returns true if servers disagree about the size of this string's item. A server that expects the other size accepts
+ * the listpack, and then crashes when it reads it. */
+bool listpack_is_ambiguous(struct slice);
 
 #endif

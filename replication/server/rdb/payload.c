@@ -4,11 +4,10 @@
 #include "engine/collections/encoding.h"
 #include "engine/collections/list.h"
 #include "engine/collections/zset.h"
-#include "replication/server/rdb/value_reader.h"
 #include "wal/base/status.h"
 
-#define NEWEST_REDIS_VERSION 14u /* Redis 8.8 */
-#define VALKEY_VERSION 80u       /* Valkey 9; earlier releases use the versions of Redis */
+#define NEWEST_REDIS_VERSION 15u  /* Redis 8.10 */
+#define NEWEST_VALKEY_VERSION 81u /* Valkey 9.2 */
 
 struct target {
   struct collection *c;
@@ -19,9 +18,13 @@ static unsigned version_of(struct slice payload) {
   return get_u16(payload.data + payload.n - RDB_FOOTER_BYTES);
 }
 
+static bool is_valkeys(struct slice payload) {
+  return version_of(payload) >= RDB_VALKEY_VERSION && version_of(payload) <= NEWEST_VALKEY_VERSION;
+}
+
 bool rdb_payload_is_intact(struct slice payload) {
   if (payload.n < RDB_FOOTER_BYTES) return false;
-  return (version_of(payload) <= NEWEST_REDIS_VERSION || version_of(payload) == VALKEY_VERSION) &&
+  return (version_of(payload) <= NEWEST_REDIS_VERSION || is_valkeys(payload)) &&
          rdb_checksum(0, payload.data, payload.n - 8) == get_u64(payload.data + payload.n - 8);
 }
 
@@ -30,6 +33,7 @@ static int add_element(struct collection *c, const struct rdb_item *item) {
   if (c->type == VALUE_LIST) return list_push(c, LIST_RIGHT, item->element);
   const int rc = map_find(c, item->element, &entry);
   if (rc || entry.found) return rc ? rc : rdb_damaged("an element occurs twice");
+  entry.deadline_ms = item->deadline_ms;
   return c->type == VALUE_ZSET ? zset_store(c, &entry, item->score) : map_store(c, &entry, item->value);
 }
 
@@ -62,8 +66,7 @@ int rdb_payload_items(struct slice payload, rdb_item_fn sink, void *arg) {
   enum { FIRST_OPCODE = 240 };
   if (payload.n <= RDB_FOOTER_BYTES || payload.data[0] >= FIRST_OPCODE) return rdb_damaged("the payload has no value");
   struct slice in = {payload.data + 1, payload.n - 1 - RDB_FOOTER_BYTES};
-  struct rdb_value reader = {
-      .sink = sink, .arg = arg, .valkey = version_of(payload) == VALKEY_VERSION, .max_bytes = DW_MAX_BATCH_BYTES};
+  struct rdb_value reader = {.sink = sink, .arg = arg, .valkey = is_valkeys(payload), .max_bytes = DW_MAX_BATCH_BYTES};
   int rc = rdb_value_begin(&reader, payload.data[0]);
   if (rc) return reader.refused ? rc : DW_CORRUPT;
   rc = rdb_value_feed(&reader, &in);

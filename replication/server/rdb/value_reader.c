@@ -17,8 +17,6 @@
 #include "replication/server/rdb/packed.h"
 #include "wal/base/status.h"
 
-#define FIELD_TTLS "hash with field TTLs"
-
 struct rdb_layout {
   const char *shape;
   uint8_t type;
@@ -52,11 +50,17 @@ static const struct rdb_layout layouts[256] = {
     [9] = {"sK", VALUE_HASH, PACKED_ZIPMAP, NULL},
     [13] = {"sK", VALUE_HASH, PACKED_ZIPLIST, NULL},
     [16] = {"sK", VALUE_HASH, PACKED_LISTPACK, NULL},
-    /* Each field has a TTL or 0. A hash keeps these encodings after its last TTL is removed. */
-    [22] = {"(lTssE)", VALUE_HASH, 0, NULL},
+    /* Each field has an expiry time or 0. In type 24, it is 1 more than the distance from the earliest one. */
+    [22] = {"(lssT)", VALUE_HASH, 0, NULL},
     [23] = {"sL", VALUE_HASH, PACKED_LISTPACK, NULL},
-    [24] = {"8(lTssE)", VALUE_HASH, 0, NULL},
+    [24] = {"8M(lssT)", VALUE_HASH, 0, NULL},
     [25] = {"8sL", VALUE_HASH, PACKED_LISTPACK, NULL},
+    /* Redis 8.10 keeps the field names in a template (template_reader.c). */
+    [29] = {"lY", VALUE_HASH, 0, NULL},
+    [30] = {"sJ", VALUE_HASH, 0, NULL},
+    [31] = {"lW", VALUE_HASH, 0, NULL},
+    [32] = {"lO[sZ)", VALUE_HASH, 0, NULL},
+    [242] = {"lD(sH)", 0, 0, NULL},
 
     [15] = {"(ssN)lllR(sllF(i8lP)(s8C(iA))U)", VALUE_STREAM, 0, NULL},
     [RDB_TYPE_STREAM] = {STREAM("8C", ""), VALUE_STREAM, 0, NULL},
@@ -64,28 +68,32 @@ static const struct rdb_layout layouts[256] = {
     [26] = {STREAM("8C8", "") PRODUCERS, VALUE_STREAM, 0, NULL},
     [27] = {STREAM("8C8", "(i)W") PRODUCERS, VALUE_STREAM, 0, NULL},
 
+    [245] = {"sX", 0, 0, NULL},
+
     [7] = {"lm", 0, 0, "module value"},
     [28] = {"ll?[la)", 0, 0, "Redis array"},
-    [245] = {"x", 0, 0, "function library"},
     [247] = {"lllm", 0, 0, "module state"},
 
     /* The metadata that modules attach to the next key, slot sizes, idle time, access frequency, database sizes. */
     [243] = {"(4m)", 0, 0, NULL}, [244] = {"lll", 0, 0, NULL}, [248] = {"l", 0, 0, NULL}, [249] = {"1", 0, 0, NULL},
     [251] = {"ll", 0, 0, NULL},
 };
-static const struct rdb_layout valkey_layouts[] = {
-    {"(ss8VE)", VALUE_HASH, 0, NULL}, /* type 22: each field has an expiry time or -1 */
-    {"x(ll)", 0, 0, "slot migration in progress"}, /* opcode 243 */
+/* The numbers from 22 to 243 in Valkey's versions. */
+static const struct rdb_layout valkey_layouts[244] = {
+    [RDB_TYPE_VALKEY_HASH] = {"(ss8V)", VALUE_HASH, 0, NULL}, /* each field has an expiry time or -1 */
+    [23] = {"(x(xx))", 0, 0, "Valkey path hash"},
+    [243] = {"x(ll)", 0, 0, "slot migration in progress"},
 };
 /* clang-format on */
 
 int rdb_value_begin(struct rdb_value *r, uint8_t type) {
   const bool differs = r->valkey && type >= 22 && type <= 243;
-  r->layout = differs ? &valkey_layouts[type == 243] : &layouts[type];
-  if (!r->layout->shape || (differs && type != 22 && type != 243))
-    return dw_fail(DW_UNSUPPORTED, "the RDB type %u is unknown", type);
+  r->layout = differs ? &valkey_layouts[type] : &layouts[type];
+  if (!r->layout->shape) return dw_fail(DW_UNSUPPORTED, "the RDB type %u is unknown", type);
   r->shape = r->layout->shape;
   r->refused = false;
+  r->earliest_ms = 1;
+  r->templates.has_own = false;
   r->stream.count = 0;
   r->stream.first_id = r->stream.last_id = STREAM_MIN_ID;
   return r->layout->refused ? rdb_value_refuse(r, r->layout->refused) : DW_OK;
@@ -97,6 +105,8 @@ void rdb_value_free(struct rdb_value *r) {
   buf_free(&r->stream.strings);
   buf_free(&r->stream.group);
   buf_free(&r->stream.pending);
+  hash_index_free(&r->templates.by_id);
+  buf_free(&r->templates.names);
 }
 
 /* ---- items ----------------------------------------------------------------------------------------- */
@@ -112,19 +122,27 @@ int rdb_value_refuse(struct rdb_value *r, const char *what) {
   return rc;
 }
 
-static int emit_element(struct rdb_value *r, struct slice element, struct slice value, double score) {
-  if (isnan(score)) return rdb_damaged("a score is not a number");
-  if (element.n > (r->layout->type == VALUE_LIST ? COLLECTION_VALUE_BYTES : COLLECTION_MEMBER_BYTES) ||
-      value.n > COLLECTION_VALUE_BYTES)
+int rdb_value_emit_element(struct rdb_value *r, struct rdb_item item) {
+  if (isnan(item.score)) return rdb_damaged("a score is not a number");
+  if (item.deadline_ms > DW_MAX_DEADLINE_MS) return rdb_damaged("a hash field has an invalid expiry time");
+  if (item.element.n > (r->layout->type == VALUE_LIST ? COLLECTION_VALUE_BYTES : COLLECTION_MEMBER_BYTES) ||
+      item.value.n > COLLECTION_VALUE_BYTES)
     return rdb_value_refuse(r, RDB_ELEMENT_TOO_LARGE);
-  return rdb_value_emit(r, &(struct rdb_item){.kind = RDB_ELEMENT, .element = element, .value = value, .score = score});
+  item.kind = RDB_ELEMENT;
+  return rdb_value_emit(r, &item);
+}
+
+static int emit_latest_field(struct rdb_value *r, uint64_t deadline_ms) {
+  return rdb_value_emit_element(r, (struct rdb_item){.element = buf_slice(&r->strings[1]),
+                                                     .value = buf_slice(&r->strings[0]),
+                                                     .deadline_ms = deadline_ms});
 }
 
 static int emit_latest(struct rdb_value *r) {
   double score = 0;
-  if (r->layout->type == VALUE_HASH) return emit_element(r, buf_slice(&r->strings[1]), buf_slice(&r->strings[0]), 0);
+  if (r->layout->type == VALUE_HASH) return emit_latest_field(r, 0);
   if (r->layout->type == VALUE_ZSET) memcpy(&score, &r->numbers[0], sizeof score);
-  return emit_element(r, buf_slice(&r->strings[0]), (struct slice){0}, score);
+  return rdb_value_emit_element(r, (struct rdb_item){.element = buf_slice(&r->strings[0]), .score = score});
 }
 
 static double parse_score(struct slice text) { /* NaN if it is not a number */
@@ -142,13 +160,15 @@ static int emit_packed(struct rdb_value *r, bool with_ttls) {
   int rc = packed_open(&p, r->layout->packing, buf_slice(&r->strings[0]));
   while (rc == DW_OK && p.rest.n && !r->refused) {
     struct packed_item first, second = {0};
-    int64_t ttl = 0;
+    int64_t deadline_ms = 0;
     rc = packed_next(&p, &first);
     if (rc == DW_OK && (type == VALUE_HASH || type == VALUE_ZSET)) rc = packed_next(&p, &second);
-    if (rc == DW_OK && with_ttls) rc = packed_next_number(&p, &ttl);
-    if (rc || ttl) return rc ? rc : rdb_value_refuse(r, FIELD_TTLS);
-    rc = type == VALUE_ZSET ? emit_element(r, first.text, (struct slice){0}, parse_score(second.text))
-                            : emit_element(r, first.text, second.text, 0);
+    if (rc == DW_OK && with_ttls) rc = packed_next_number(&p, &deadline_ms);
+    if (rc) return rc;
+    struct rdb_item item = {.element = first.text, .deadline_ms = (uint64_t)deadline_ms};
+    if (type == VALUE_ZSET) item.score = parse_score(second.text);
+    if (type == VALUE_HASH) item.value = second.text;
+    rc = rdb_value_emit_element(r, item);
   }
   return rc;
 }
@@ -165,9 +185,11 @@ static int act(struct rdb_value *r, char action) {
     return number == PLAIN_NODE    ? emit_latest(r)
            : number == PACKED_NODE ? emit_packed(r, false)
                                    : rdb_damaged("a list has a node of an unknown kind");
-  case 'T': return number ? rdb_value_refuse(r, FIELD_TTLS) : DW_OK;
-  case 'V': return number != UINT64_MAX ? rdb_value_refuse(r, FIELD_TTLS) : DW_OK;
-  default: return rdb_stream_action(r, action);
+  case 'M': r->earliest_ms = number; return DW_OK;
+  case 'T': return emit_latest_field(r, number ? r->earliest_ms + number - 1 : 0);
+  case 'V': return emit_latest_field(r, number == UINT64_MAX ? 0 : number ? number : 1);
+  case 'X': return rdb_value_emit(r, &(struct rdb_item){.kind = RDB_FUNCTION, .value = buf_slice(&r->strings[0])});
+  default: return (r->layout->type == VALUE_STREAM ? rdb_stream_action : rdb_template_action)(r, action);
   }
 }
 

@@ -11,12 +11,13 @@
  * which is followed by its pending entries. Every value ends with RDB_END or RDB_REFUSED. */
 enum rdb_item_kind {
   RDB_STRING,   /* value */
-  RDB_ELEMENT,  /* element; a hash also has a value, and a sorted set has a score */
+  RDB_ELEMENT,  /* element; a hash also has a value and a deadline_ms, and a sorted set has a score */
   RDB_ENTRY,    /* entry */
   RDB_STATE,    /* state */
   RDB_GROUP,    /* group, without its counts */
   RDB_CONSUMER, /* consumer, without its count, and group.name */
   RDB_PENDING,  /* pending, and group.name */
+  RDB_FUNCTION, /* value: the code of a function library, which belongs to no key */
   RDB_OMITTED,  /* what: data that accompanies the value, and that dabbawal has no use for */
   RDB_REFUSED,  /* what: a description of the value, which cannot be stored. Discard its earlier items */
   RDB_END
@@ -27,6 +28,7 @@ struct rdb_item {
   uint8_t type; /* VALUE_BYTES, VALUE_HASH and so on */
   struct slice element, value;
   double score;
+  uint64_t deadline_ms; /* the expiry time of a hash field, or 0 */
   union {
     struct stream_entry entry;
     struct stream_state state;
@@ -67,6 +69,13 @@ struct rdb_value {
     struct stream_id first_id, last_id;
     struct buf strings, group, pending;
   } stream;
+  uint64_t earliest_ms; /* of a hash whose expiry times are relative to it */
+  struct rdb_templates {
+    struct hash_index by_id;
+    struct buf names;  /* of all templates, each after its length */
+    struct slice next; /* those that the current hash has not used yet */
+    bool has_own;      /* the current hash has brought the latest template with it */
+  } templates;
 };
 
 /* Starts a value of the RDB type, or the operands of an opcode that is skipped. Returns DW_UNSUPPORTED if the type is
@@ -77,11 +86,14 @@ int rdb_value_begin(struct rdb_value *, uint8_t type);
 int rdb_value_feed(struct rdb_value *, struct slice *in);
 void rdb_value_free(struct rdb_value *);
 
-/* For stream_reader.c. These two pass an item to the sink, unless the value has been refused. */
+/* For stream_reader.c and template_reader.c. These three pass an item to the sink, unless the value has been refused.
+ */
 int rdb_value_emit(struct rdb_value *, struct rdb_item *);
+int rdb_value_emit_element(struct rdb_value *, struct rdb_item); /* or refuses the value, if the element is too large */
 int rdb_value_refuse(struct rdb_value *, const char *what);
 #define RDB_ELEMENT_TOO_LARGE "collection with an element over the size limit"
 /* Handles the part of a stream that has just been read. `action` is its letter in the shape (stream_reader.c). */
 int rdb_stream_action(struct rdb_value *, char action);
+int rdb_template_action(struct rdb_value *, char action); /* likewise for a hash template (template_reader.c) */
 
 #endif

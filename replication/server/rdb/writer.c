@@ -2,6 +2,7 @@
 #include "replication/server/rdb/writer.h"
 
 #include "engine/collections/encoding.h"
+#include "engine/collections/field_ttl.h"
 #include "engine/collections/list.h"
 #include "engine/collections/records.h"
 #include "engine/collections/stream.h"
@@ -22,9 +23,9 @@ static void drain(struct rdb_writer *w) {
   if (!w->rc && w->drain && w->out.len >= DRAIN_BYTES) w->rc = w->drain(w->arg, &w->out);
 }
 
-enum rdb_type rdb_type_of(uint8_t value_type) {
-  switch (value_type) {
-  case VALUE_HASH: return RDB_TYPE_HASH;
+enum rdb_type rdb_type_of(const struct collection *c) {
+  switch (c->type) {
+  case VALUE_HASH: return field_ttl_count(c) > c->expired ? RDB_TYPE_VALKEY_HASH : RDB_TYPE_HASH;
   case VALUE_LIST: return RDB_TYPE_LIST;
   case VALUE_SET: return RDB_TYPE_SET;
   case VALUE_ZSET: return RDB_TYPE_ZSET;
@@ -57,7 +58,7 @@ static void write_u64(struct rdb_writer *w, uint64_t v) {
 }
 
 int rdb_finish_payload(struct rdb_writer *w) {
-  rdb_write_bytes(w, (const uint8_t[]){RDB_WRITTEN_VERSION, 0}, 2);
+  rdb_write_bytes(w, (const uint8_t[]){w->needs_valkey ? RDB_VALKEY_VERSION : RDB_WRITTEN_VERSION, 0}, 2);
   write_u64(w, rdb_checksum(0, w->out.data, w->out.len));
   return w->rc;
 }
@@ -69,6 +70,7 @@ static void write_element(struct rdb_writer *w, struct collection *c, uint64_t i
   if (!ok(w, c->type == VALUE_LIST ? list_get(c, i, &e.field) : map_at(c, i, &e))) return;
   rdb_write_string(w, e.field);
   if (c->type == VALUE_HASH) rdb_write_string(w, e.value);
+  if (rdb_type_of(c) == RDB_TYPE_VALKEY_HASH) write_u64(w, e.deadline_ms ? e.deadline_ms : UINT64_MAX);
   if (c->type == VALUE_ZSET) {
     const double score = zset_score_of(e.value);
     uint64_t bits;
@@ -110,8 +112,10 @@ static void add_number(struct rdb_writer *w, struct node *node, uint64_t number)
 static void add_strings(struct rdb_writer *w, struct node *node, const struct stream_entry *e, bool values) {
   struct slice rest = e->strings, string;
   add_number(w, node, e->string_count / 2);
-  for (size_t i = 0; stream_take_string(&rest, &string); i++)
+  for (size_t i = 0; stream_take_string(&rest, &string); i++) {
+    w->is_ambiguous |= listpack_is_ambiguous(string);
     if ((values || i % 2 == 0) && ok(w, listpack_append_string(&node->items, string))) node->item_count++;
+  }
 }
 
 /* Each entry has its own field names. The node must nevertheless begin with those of its first entry. */
@@ -222,6 +226,7 @@ int rdb_write_collection(struct rdb_writer *w, struct collection *c) {
     write_stream(w, c);
     return w->rc;
   }
+  w->needs_valkey |= rdb_type_of(c) == RDB_TYPE_VALKEY_HASH;
   rdb_write_length(w, c->count);
   for (uint64_t i = 0; !w->rc && i < c->count; i++) write_element(w, c, i);
   return w->rc;

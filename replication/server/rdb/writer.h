@@ -1,4 +1,5 @@
-/* Writes values in the RDB encodings that Redis 7.0 and all later versions of Redis and Valkey read. */
+/* Writes values in the RDB encodings that Redis 7.0 and all later versions of Redis and Valkey read. Redis and
+ * Valkey have no common encoding for a hash with field TTLs, so that gets Valkey's. */
 #ifndef DW_SERVER_RDB_WRITER_H
 #define DW_SERVER_RDB_WRITER_H
 
@@ -11,11 +12,14 @@ struct rdb_writer {
    * `out`, so that a collection of any size needs little memory. */
   int (*drain)(void *arg, struct buf *out);
   void *arg;
-  int rc; /* private */
+  bool is_ambiguous; /* a stream has an item for which listpack_is_ambiguous, so only dabbawal may read the output */
+  /* The rest is private. */
+  bool needs_valkey;
+  int rc;
 };
 
 /* A payload is a type, a value and rdb_finish_payload. An entry of a dump file has its key after the type. */
-enum rdb_type rdb_type_of(uint8_t value_type);
+enum rdb_type rdb_type_of(const struct collection *);
 int rdb_write_bytes(struct rdb_writer *, const void *, size_t n);
 int rdb_write_length(struct rdb_writer *, uint64_t);
 int rdb_write_string(struct rdb_writer *, struct slice);

@@ -21,7 +21,7 @@ static const struct record_type {
   const char *members[5]; /* the JSON members for the columns EXPORT_ID to EXPORT_CONSUMER */
 } record_types[] = {
     {"string", RDB_STRING, VALUE_BYTES, {NULL, NULL, "value"}},
-    {"hash", RDB_ELEMENT, VALUE_HASH, {NULL, "field", "value"}},
+    {"hash", RDB_ELEMENT, VALUE_HASH, {"field_expires_ms", "field", "value"}},
     {"list", RDB_ELEMENT, VALUE_LIST, {NULL, NULL, "value"}},
     {"set", RDB_ELEMENT, VALUE_SET, {NULL, "member"}},
     {"zset", RDB_ELEMENT, VALUE_ZSET, {NULL, "member", "score"}},
@@ -83,7 +83,9 @@ static bool parse_item(const struct record_type *type, const struct slice *cells
     item->pending.consumer = cells[EXPORT_CONSUMER];
     return parse_id(id, &item->pending.id) && parse_integer(field, &item->pending.delivered_ms) &&
            parse_integer(value, &item->pending.deliveries);
-  default: return type->type != VALUE_ZSET || parse_score(value, &item->score);
+  default:
+    if (type->type == VALUE_HASH && id.n) return cell_number(id, &item->deadline_ms) && item->deadline_ms;
+    return type->type != VALUE_ZSET || parse_score(value, &item->score);
   }
 }
 
@@ -296,6 +298,10 @@ static const char *member_name(const struct record_type *type, size_t column) {
   return column < EXPORT_ID ? column_names[column] : type->members[column - EXPORT_ID];
 }
 
+static bool is_required(const struct record_type *type, size_t column) {
+  return column == EXPORT_KEY || column > EXPORT_ID || (column == EXPORT_ID && type->type != VALUE_HASH);
+}
+
 bool load_export_is_record(const struct json_items *object) {
   const struct record_type *type = find_type(text_of(object, "type", "string"));
   size_t known = 0;
@@ -303,7 +309,7 @@ bool load_export_is_record(const struct json_items *object) {
     if (!member_name(type, i)) continue;
     if (json_find(object, cell_of(member_name(type, i))))
       known++;
-    else if (i == EXPORT_KEY || i >= EXPORT_ID)
+    else if (is_required(type, i))
       return false;
   }
   return known > 2 && known == object->count;
@@ -342,7 +348,9 @@ int load_export_json(struct load_parser *p, const struct json_items *object) {
     const char *name = i == EXPORT_KEY || i >= EXPORT_ID ? member_name(type, i) : NULL;
     if (!name) continue;
     const struct json_item *item = json_find(object, cell_of(name));
-    if (!item || item->first == 'n') return load_stop(p, "the %s record has no '%s'", type->name, name);
+    const bool is_missing = !item || item->first == 'n';
+    if (is_missing && is_required(type, i)) return load_stop(p, "the %s record has no '%s'", type->name, name);
+    if (is_missing) continue;
     const int rc = load_json_bytes(p, item, &p->records.export.decoded[i], &cells[i]);
     if (rc) return rc;
   }

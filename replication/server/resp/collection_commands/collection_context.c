@@ -43,7 +43,10 @@ int key_open(struct key_command *e, struct slice key, uint8_t type, struct colle
   if (rc == DW_OK) rc = key_get_stored(e, key, &value);
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
   if (e->type == VALUE_SPLIT && type != VALUE_SPLIT) return value_wrong_type(VALUE_BYTES);
-  return collection_load(c, &(struct value_head){.type = e->type, .deadline_ms = e->deadline_ms}, value);
+  const struct value_head head = {.type = e->type, .deadline_ms = e->deadline_ms, .read_ms = e->read_ms};
+  rc = collection_load(c, &head, value);
+  e->holds_ms = earlier_expiry(e->holds_ms, c->next_expiry_ms);
+  return rc;
 }
 
 int key_replace(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {

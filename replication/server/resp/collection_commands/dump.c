@@ -21,8 +21,13 @@ static int reply_payload(struct key_command *e, struct collection *c, struct sli
   bool fits;
   int rc = key_reply_reserve(e, least, &fits);
   if (rc || !fits) return rc;
-  rdb_write_bytes(&w, &(uint8_t){(uint8_t)rdb_type_of(c ? c->type : VALUE_BYTES)}, 1);
+  rdb_write_bytes(&w, &(uint8_t){(uint8_t)(c ? rdb_type_of(c) : RDB_TYPE_STRING)}, 1);
   rc = c ? rdb_write_collection(&w, c) : rdb_write_string(&w, string);
+  if (rc == DW_OK && w.is_ambiguous) {
+    buf_free(&w.out);
+    return resp_error(e->reply, "ERR the stream has a field or value of 16378 or 2097146 bytes, whose DUMP payload "
+                                "crashes some versions of Redis and Valkey; copy it with `dabbawal export`");
+  }
   if (rc == DW_OK) rc = rdb_finish_payload(&w);
   if (rc == DW_OK) rc = key_reply_reserve(e, w.out.len > least ? w.out.len - least : 0, &fits);
   if (rc == DW_OK && fits) rc = resp_bulk(e->reply, w.out.data, w.out.len);
@@ -131,10 +136,10 @@ COLLECTION_COMMAND(restore_consumer, VALUE_STREAM) {
 static struct cmd_spec specs[] = {
     COMMAND("dump", 2, CMD_READ | CMD_DUMPS, PERM_READ, run_read_command, dump, ONE_KEY, "generic", "key",
             "Returns a key's value as a payload for RESTORE, or nil if the key does not exist.",
-            "Redis 7.0 and later can restore the payload, but its bytes differ from theirs, and it is not compressed. It may have at most 256 MiB."),
+            "Redis 7.0 and later can restore the payload, but its bytes differ from theirs, and it is not compressed. It may have at most 256 MiB. A hash with field TTLs needs Valkey 9. A stream with a string of 16,378 or 2,097,146 bytes is refused."),
     COMMAND("restore", -4, CMD_CHANGES, PERM_WRITE, run_write_command, restore, ONE_KEY, "generic", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
             "Creates a key from a payload of DUMP. The TTL is in milliseconds, and 0 means none.",
-            "Also accepts the payloads of Redis up to 8.8 and of Valkey 9, except module values, arrays and hashes with field TTLs. The payload may have at most 64 MiB, and the value must fit in one commit. IDLETIME and FREQ are checked and then ignored."),
+            "Also accepts the payloads of Redis up to 8.10 and of Valkey up to 9.2, except module values, arrays and path hashes. The payload may have at most 64 MiB, and the value must fit in one commit. IDLETIME and FREQ are checked and then ignored."),
     COMMAND("dw.xrestore", -5, CMD_CHANGES, PERM_WRITE, run_write_command, restore_consumer, ONE_KEY, "dabbawal", "key group consumer seen-time [pending-entry ...]",
             "Creates or updates a consumer of a stream and its pending entries, for `dabbawal load`. A pending entry is four little-endian 64-bit numbers: the two parts of the ID, the delivery time and the delivery count.", "Not in Redis."),
 };

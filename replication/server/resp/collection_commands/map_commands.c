@@ -13,6 +13,7 @@
 #include "wal/base/status.h"
 
 #define SCORE_TEXT_BYTES 24u
+#define RANDOM_TRIES 32u
 #define SCAN_WHOLE_COUNT 128u  /* Redis returns a collection of this size in one call, and some clients rely on it */
 #define SCAN_BYTES (16u << 20) /* a scan stops after it has read this much, whatever its COUNT */
 
@@ -74,7 +75,7 @@ COLLECTION_COMMAND(list_all, type_of(cmd)) {
   const bool is_set = c->type == VALUE_SET, both = cmd_is(cmd, 0, "hgetall");
   const unsigned parts = both ? FIELD | VALUE : cmd_is(cmd, 0, "hvals") ? VALUE : FIELD;
   bool fits;
-  int rc = key_reply_expect(e, both ? 2 * c->count : c->count, both || is_set ? c->bytes : 0, &fits);
+  int rc = key_reply_expect(e, both ? 2 * c->count : c->count, (both || is_set) && !c->expired ? c->bytes : 0, &fits);
   if (rc || !fits) return rc;
   rc = both     ? resp_map(e->reply, e->proto, c->count)
        : is_set ? resp_set(e->reply, e->proto, c->count)
@@ -89,18 +90,26 @@ struct scan {
   uint64_t cursor; /* the number of slots that remain, or 0 at the start and the end */
   long long count;
   size_t pattern; /* its argument index; 0: none */
+  bool only_names;
 };
 
 static const char *parse_scan_options(const struct cmd *cmd, struct scan *s) {
-  for (size_t i = 3; i < cmd->argc; i += 2) {
-    if (i + 1 == cmd->argc) return SYNTAX_ERROR;
-    if (cmd_is(cmd, i, "MATCH")) {
-      s->pattern = i + 1;
-      continue;
+  for (size_t i = 3; i < cmd->argc; i++) {
+    const bool has_value = i + 1 < cmd->argc;
+    if (cmd_is(cmd, i, "NOVALUES")) {
+      if (type_of(cmd) != VALUE_HASH) return "ERR NOVALUES option can only be used in HSCAN";
+      s->only_names = true;
+    } else if (cmd_is(cmd, i, "NOSCORES")) {
+      if (type_of(cmd) != VALUE_ZSET) return "ERR NOSCORES option can only be used in ZSCAN";
+      s->only_names = true;
+    } else if (has_value && cmd_is(cmd, i, "MATCH")) {
+      s->pattern = ++i;
+    } else if (has_value && cmd_is(cmd, i, "COUNT")) {
+      if (!cmd_int(cmd, ++i, &s->count)) return NOT_AN_INTEGER;
+      if (s->count < 1) return SYNTAX_ERROR;
+    } else {
+      return SYNTAX_ERROR;
     }
-    if (!cmd_is(cmd, i, "COUNT")) return SYNTAX_ERROR;
-    if (!cmd_int(cmd, i + 1, &s->count)) return NOT_AN_INTEGER;
-    if (s->count < 1) return SYNTAX_ERROR;
   }
   return NULL;
 }
@@ -115,24 +124,25 @@ static int insert_scan_header(struct key_command *e, size_t at, uint64_t cursor,
 /* A large map is scanned downwards (see map.h). A small one is returned whole, in the order of insertion. */
 static int scan_slots(struct key_command *e, const struct cmd *cmd, struct collection *c, const struct scan *s) {
   const size_t at = e->reply->len;
-  const uint64_t limit = c->count <= SCAN_WHOLE_COUNT ? c->count : (uint64_t)s->count;
-  uint64_t left = c->large && s->cursor && s->cursor < c->count ? s->cursor : c->count;
+  const uint64_t slots = collection_stored_count(c), limit = slots <= SCAN_WHOLE_COUNT ? slots : (uint64_t)s->count;
+  uint64_t left = c->large && s->cursor && s->cursor < slots ? s->cursor : slots;
   size_t bytes = 0, elements = 0;
   for (uint64_t i = 0; left && i < limit && bytes < SCAN_BYTES; i++, left--) {
     struct map_entry entry;
-    int rc = map_at(c, c->large ? left - 1 : i, &entry);
+    int rc = map_at_slot(c, c->large ? left - 1 : i, &entry);
     if (rc) return rc;
     bytes += entry.field.n + entry.value.n + VALUE_FRAMING_BYTES;
-    if (s->pattern && !resp_glob(cmd->argv[s->pattern], cmd->argl[s->pattern], entry.field.data, entry.field.n))
+    if (!entry.found ||
+        (s->pattern && !resp_glob(cmd->argv[s->pattern], cmd->argl[s->pattern], entry.field.data, entry.field.n)))
       continue;
-    if ((rc = reply_entry(e, c, &entry, c->type == VALUE_SET ? FIELD : FIELD | VALUE))) return rc;
-    elements += c->type == VALUE_SET ? 1 : 2;
+    if ((rc = reply_entry(e, c, &entry, s->only_names ? FIELD : FIELD | VALUE))) return rc;
+    elements += s->only_names ? 1 : 2;
   }
   return insert_scan_header(e, at, left, elements);
 }
 
 static int scan(struct key_command *e, const struct cmd *cmd) {
-  struct scan s = {.count = 10};
+  struct scan s = {.count = 10, .only_names = type_of(cmd) == VALUE_SET};
   struct collection c;
   if (!cmd_cursor(cmd, 2, &s.cursor)) return resp_error(e->reply, INVALID_CURSOR);
   int rc = key_open(e, cmd_arg(cmd, 1), type_of(cmd), &c);
@@ -143,6 +153,16 @@ static int scan(struct key_command *e, const struct cmd *cmd) {
 }
 
 /* ---- random picks ---------------------------------------------------------------------------------- */
+
+/* Trying a few slots first usually avoids map_at, which reads all expired fields of a hash. */
+static int reply_random(struct key_command *e, struct collection *c, unsigned parts) {
+  struct map_entry entry;
+  for (unsigned tries = 0; c->expired && tries < RANDOM_TRIES; tries++) {
+    const int rc = map_at_slot(c, random_below(collection_stored_count(c)), &entry);
+    if (rc || entry.found) return rc ? rc : reply_entry(e, c, &entry, parts);
+  }
+  return reply_slot(e, c, random_below(c->count), parts);
+}
 
 /* Adds a slot to a hash table that stores slot + 1. Returns false if the table already has it. */
 static bool take_slot(uint64_t *table, size_t size, uint64_t slot) {
@@ -177,10 +197,10 @@ static int reply_sample(struct key_command *e, struct collection *c, long long c
   if (rc || !fits) return rc;
   rc = resp_array(e->reply, parts & RESP3_PAIR ? n : elements);
   if (rc || !n) return rc;
-  if (count > 0) return reply_distinct(e, c, n, parts);
+  if (count > 1) return reply_distinct(e, c, n, parts);
   while (rc == DW_OK && n--) {
     rc = key_count_work(e);
-    if (rc == DW_OK) rc = reply_slot(e, c, random_below(c->count), parts);
+    if (rc == DW_OK) rc = reply_random(e, c, parts);
   }
   return rc;
 }
@@ -205,7 +225,7 @@ static int random_fields(struct key_command *e, const struct cmd *cmd) {
   int rc = key_open(e, cmd_arg(cmd, 1), type_of(cmd), &c);
   if (rc == DW_OK)
     rc = cmd->argc > 2 ? reply_sample(e, &c, count, parts)
-         : c.count     ? reply_slot(e, &c, random_below(c.count), FIELD)
+         : c.count     ? reply_random(e, &c, FIELD)
                        : resp_nil(e->reply, e->proto);
   collection_close(&c);
   return rc;
@@ -221,7 +241,7 @@ static struct cmd_spec specs[] = {
     COMMAND("hgetall", 2, CMD_READ, PERM_READ, run_read_command, list_all, ONE_KEY, "hash", "key", "Returns all fields of a hash with their values.", SAME),
     COMMAND("hkeys", 2, CMD_READ, PERM_READ, run_read_command, list_all, ONE_KEY, "hash", "key", "Returns all fields of a hash.", "Also reads the values."),
     COMMAND("hvals", 2, CMD_READ, PERM_READ, run_read_command, list_all, ONE_KEY, "hash", "key", "Returns all values of a hash.", SAME),
-    COMMAND("hscan", -3, CMD_READ, PERM_READ, run_read_command, scan, ONE_KEY, "hash", SCAN_ARGS, "Returns some fields of a hash with their values, and the cursor for the next call.", SAME),
+    COMMAND("hscan", -3, CMD_READ, PERM_READ, run_read_command, scan, ONE_KEY, "hash", SCAN_ARGS " [NOVALUES]", "Returns some fields of a hash with their values, and the cursor for the next call.", SAME),
     COMMAND("hrandfield", -2, CMD_READ, PERM_READ, run_read_command, random_fields, ONE_KEY, "hash", "key [count [WITHVALUES]]", "Returns random fields of a hash. A negative count allows repeats.", SAME),
     COMMAND("srem", -3, CMD_CHANGES, PERM_WRITE, run_write_command, remove_fields, ONE_KEY, "set", "key member [member ...]", "Removes members from a set, and returns how many of them existed.", SAME),
     COMMAND("scard", 2, CMD_READ, PERM_READ, run_read_command, count_fields, ONE_KEY, "set", "key", "Returns the number of members in a set.", SAME),
@@ -230,7 +250,7 @@ static struct cmd_spec specs[] = {
     COMMAND("smembers", 2, CMD_READ, PERM_READ, run_read_command, list_all, ONE_KEY, "set", "key", "Returns all members of a set.", SAME),
     COMMAND("sscan", -3, CMD_READ, PERM_READ, run_read_command, scan, ONE_KEY, "set", SCAN_ARGS, "Returns some members of a set, and the cursor for the next call.", SAME),
     COMMAND("srandmember", -2, CMD_READ, PERM_READ, run_read_command, random_fields, ONE_KEY, "set", "key [count]", "Returns random members of a set. A negative count allows repeats.", SAME),
-    COMMAND("zscan", -3, CMD_READ, PERM_READ, run_read_command, scan, ONE_KEY, "sorted-set", SCAN_ARGS, "Returns some members of a sorted set with their scores, and the cursor for the next call.", SAME),
+    COMMAND("zscan", -3, CMD_READ, PERM_READ, run_read_command, scan, ONE_KEY, "sorted-set", SCAN_ARGS " [NOSCORES]", "Returns some members of a sorted set with their scores, and the cursor for the next call.", SAME),
     COMMAND("zrandmember", -2, CMD_READ, PERM_READ, run_read_command, random_fields, ONE_KEY, "sorted-set", "key [count [WITHSCORES]]", "Returns random members of a sorted set. A negative count allows repeats.", SAME),
 };
 /* clang-format on */

@@ -125,6 +125,7 @@ static const struct entry {
     {"entries_read", INT64, HAS_ENTRIES_READ, AT(entries_read)},
     {"seen_ms", INT64, 0, AT(seen_ms)},
     {"deliveries", INT64, 0, AT(deliveries)},
+    {"field_expires_ms", INT64, 0, AT(field_deadline_ms)},
 };
 
 /* ---- encoding -------------------------------------------------------------------------------------- */

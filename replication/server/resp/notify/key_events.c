@@ -149,6 +149,7 @@ static void publish_collection(struct publisher *p, const struct change *c) {
     publish_rename(p, operation == DID_MOVE, (struct event_key){c->old_ns, c->old_key}, key_of(c));
   else if (!c->emptied || !c->replaces) /* storing an empty result only deletes the destination */
     publish(p, class_of(&c->metadata), collection_operation_name(operation), key_of(c));
+  if (operation == DID_HSETEX) publish(p, EVENTS_HASH, "hexpire", key_of(c));
   if (c->emptied) publish(p, EVENTS_GENERIC, "del", key_of(c));
 }
 
