@@ -24,7 +24,7 @@ static int convert(const uint8_t *payload, size_t n, struct rdb_writer *w) {
   collection_init(&c, &(struct keyspace){0}, 0, key, VALUE_BYTES);
   const int rc = rdb_read_payload((struct slice){exact, n}, &c, &string);
   if (rc == DW_OK) {
-    rdb_write_bytes(w, &(uint8_t){(uint8_t)rdb_type_of(c.type)}, 1);
+    rdb_write_bytes(w, &(uint8_t){(uint8_t)rdb_type_of(&c)}, 1);
     if (c.type == VALUE_BYTES)
       rdb_write_string(w, (struct slice){string.data, string.len});
     else

@@ -53,8 +53,9 @@ static int see_stored(void *arg, const char *val, size_t n) {
   struct seeing *s = arg;
   struct value_head head = {0};
   const size_t skip = value_tagged(s->tag, val, n) ? value_head_get(s->tag, val, n, &head) : 0;
-  s->deadline_ms = head.deadline_ms;
-  if (deadline_passed(head.deadline_ms, s->now_ms) && !s->also_expired) return DW_NOT_FOUND;
+  s->deadline_ms = value_expiry_ms(&head);
+  head.read_ms = s->also_expired ? 0 : s->now_ms;
+  if (deadline_passed(s->deadline_ms, head.read_ms)) return DW_NOT_FOUND;
   if (head.type == VALUE_SPLIT && s->split && split_reads.need != SPLIT_METADATA) {
     s->head = (struct value_head){.deadline_ms = head.deadline_ms};
     return split_string_parse(&head, val + skip, n - skip, s->split);

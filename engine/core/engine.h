@@ -352,6 +352,7 @@ int engine_snapshot_iter(dw_snapshot *, uint8_t ns, const dw_range *, bool store
 /* Unlike public iterators, those two also show collections, with their metadata as the value. This returns the VALUE_*
  * type of the current key. */
 uint8_t engine_iter_type(const dw_iter *);
+struct value_head engine_iter_head(const dw_iter *); /* the type and the expiry times; zeroed if it is not valid */
 /* Like engine_point_look_any, in a snapshot. Sets *head, which is all zero for a value without a header. */
 int engine_snapshot_look(dw_snapshot *, uint8_t ns, const void *key, size_t klen, struct value_head *head, engine_see_fn see,
                          void *arg);

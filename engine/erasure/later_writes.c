@@ -122,6 +122,7 @@ static int add_change(struct later_writes *w, const struct change *c) {
   int rc = DW_OK;
   if (c->kind != CHANGE_COLLECTION || c->replaces || m->moved || (!m->previous_count && m->type != VALUE_STREAM))
     return add_note(w, key, WHOLE_KEY);
+  if (m->operation == DID_HEXPIRE || m->operation == DID_HPERSIST) return DW_OK; /* it logs the older values again */
   for (struct element_cursor at = {0}; rc == DW_OK && change_next_element(c, &at, &e);) {
     if (e.state != ELEMENT_PUT) continue;
     rc = m->type == VALUE_LIST ? add_list_element(w, key, m, e.position)
@@ -182,7 +183,7 @@ static int copy_if_later(struct pruning *p, uint64_t index, struct collection *t
   }
   if ((rc = map_at(&p->old, index, &entry)) || !is_later(p, name_hash(entry.field))) return rc;
   return to->type == VALUE_ZSET ? zset_put(to, entry.field, zset_score_of(entry.value))
-                                : map_put(to, entry.field, entry.value, NULL);
+                                : map_put_until(to, entry.field, entry.value, entry.deadline_ms, NULL);
 }
 
 /* A new collection replaces the old one, because the inner pages of a tree can still name removed members. If the later

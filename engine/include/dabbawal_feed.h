@@ -42,8 +42,8 @@ typedef enum {
   /* Only with DW_FEED_RENAMES: the elements of `old_key` in `old_database` replace whatever `key` held, and the old key
    * is gone. A DW_CHANGE_COLLECTION for `key` follows. */
   DW_CHANGE_RENAME,
-  /* One element. Hash: `field`, `value`. Set: `field`. Sorted set: `field`, `score`. List: `list_position`, `value`.
-   * Stream: `id`, and `field_count` pairs in `fields`. */
+  /* One element. Hash: `field`, `value`, `field_deadline_ms`. Set: `field`. Sorted set: `field`, `score`. List:
+   * `list_position`, `value`. Stream: `id`, and `field_count` pairs in `fields`. */
   DW_CHANGE_ELEMENT,
   DW_CHANGE_STREAM_GROUP,    /* `group`, its last delivered `id`, `entries_read` */
   DW_CHANGE_STREAM_CONSUMER, /* `group`, `consumer`, `seen_ms` */
@@ -120,6 +120,7 @@ typedef struct {
   dw_bytes group, consumer;
   int64_t entries_read; /* -1 if unknown */
   uint64_t seen_ms, deliveries;
+  uint64_t field_deadline_ms; /* the expiry time of a hash's field since the Unix epoch, or 0 for none */
 } dw_change;
 
 /* ---- reading --------------------------------------------------------------------------------- */

@@ -17,6 +17,9 @@ int merge_check_value(const struct merge_state *s, struct slice key, const struc
   const struct merge_rule merges = merge_rule_of(s, key);
   const uint8_t type = merge_rule_type(merges);
   const bool fits = head->type == type || (merges.kind == MERGE_HOME && head->type != VALUE_SPLIT);
+  if (head->first_field_ms)
+    return dw_fail(DW_UNSUPPORTED, "the key %s is linked, so its hash fields cannot have a TTL; use another prefix",
+                   merge_key_label(for_label, key).text);
   if (fits && !(head->deadline_ms && merges.kind == MERGE_BOUNDED)) return DW_OK;
   const struct merge_text rule = merge_rule_text(merge_rows_match(&s->settings, ROW_RULE, key));
   if (fits)
@@ -39,7 +42,7 @@ struct check {
 
 /* Returns an error if the key's rule cannot merge the iterator's value. */
 static int check_key(dw_engine *e, const struct merge_state *s, const dw_iter *it, struct slice key) {
-  const struct value_head head = {.type = engine_iter_type(it), .deadline_ms = dw_iter_deadline(it)};
+  const struct value_head head = engine_iter_head(it);
   const int rc = merge_check_value(s, key, &head, e);
   if (rc || head.type) return rc;
   const enum merge_rule_kind kind = merge_rule_of(s, key).kind;

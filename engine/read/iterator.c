@@ -25,8 +25,9 @@ struct dw_iter {
   struct store_ref *ref;
   struct store_iter *it;
   dw_point point;
-  uint64_t now_ms, deadline_ms; /* the iterator's creation time; the current value's expiry time */
-  uint8_t type;                 /* of the current value */
+  uint64_t now_ms, deadline_ms;           /* the iterator's creation time; the current value's expiry time */
+  uint64_t first_field_ms, last_field_ms; /* of the current value, if it is a hash */
+  uint8_t type;                           /* of the current value */
   bool valid, shows_collections, shows_metadata;
   int wrong; /* the last seek had an invalid argument */
   const char *key, *val;
@@ -232,7 +233,9 @@ static bool take_record(dw_iter *i) {
   i->vlen -= skip;
   i->deadline_ms = head.deadline_ms;
   i->type = head.type;
-  if (deadline_passed(head.deadline_ms, i->now_ms)) return false;
+  i->first_field_ms = head.first_field_ms;
+  i->last_field_ms = head.last_field_ms;
+  if (deadline_passed(value_expiry_ms(&head), i->now_ms)) return false;
   if (i->type == VALUE_SPLIT && i->need != SPLIT_METADATA) join_pieces(i, &head);
   if (i->type && !i->shows_metadata) i->val = "", i->vlen = 0;
   return !i->type || i->shows_collections;
@@ -310,6 +313,15 @@ uint64_t dw_iter_deadline(const dw_iter *i) {
 
 uint8_t engine_iter_type(const dw_iter *i) {
   return dw_iter_valid(i) ? i->type : VALUE_BYTES;
+}
+
+struct value_head engine_iter_head(const dw_iter *i) {
+  struct value_head head = {.type = engine_iter_type(i), .deadline_ms = dw_iter_deadline(i)};
+  if (head.type != VALUE_HASH) return head;
+  head.first_field_ms = i->first_field_ms;
+  head.last_field_ms = i->last_field_ms;
+  head.read_ms = i->now_ms;
+  return head;
 }
 
 dw_type dw_iter_type(const dw_iter *i) {

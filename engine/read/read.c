@@ -52,8 +52,9 @@ void read_key_free(struct read_key *k) {
 __attribute__((noinline)) static int see_headed(struct read_plain *p, const char *val, size_t n) {
   struct value_head head;
   const size_t skip = value_head_get(store_value_tag(p->store), val, n, &head);
-  if (head.deadline_ms && p->asks) p->now_ms = cluster_time_now_ms(p->asks), p->asks = NULL;
-  if (deadline_passed(head.deadline_ms, p->now_ms)) return DW_NOT_FOUND;
+  if ((head.deadline_ms || head.first_field_ms) && p->asks) p->now_ms = cluster_time_now_ms(p->asks), p->asks = NULL;
+  head.read_ms = p->now_ms;
+  if (deadline_passed(value_expiry_ms(&head), head.read_ms)) return DW_NOT_FOUND;
   p->head = head;
   if (head.type == VALUE_SPLIT && p->split && split_reads.need != SPLIT_METADATA) {
     p->head.type = VALUE_BYTES;

@@ -18,7 +18,7 @@ import time
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from beside_redis import start_both
 from processes import HOST, PATIENCE_S, Processes, await_
-from redis_data import as_file, collections, contents, payload, rewrite, say
+from redis_data import FAR_MS, as_file, collections, contents, payload, rewrite, say
 from scenes import BUILD, SOURCE
 
 DAY = 86400
@@ -125,13 +125,14 @@ def redis_cli_pipe():
 
 def files_of_newer_servers():
     folder = pathlib.Path(SOURCE, "tests/clients/from_redis_files")
-    for server, refused in (("redis", ["other:array", "other:short-ttl", "other:long-ttl"]), ("valkey", ["other:short-ttl", "other:long-ttl"])):
+    for server, refused in (("redis", ["other:array"]), ("valkey", [])):
         expected = ast.literal_eval(gzip.decompress((folder / f"{server}.expected.gz").read_bytes()).decode())
         for kind in ("rdb", "aof"):
-            said = load(folder / f"{server}.{kind}.gz", code=1)
+            said = load(folder / f"{server}.{kind}.gz", code=1 if refused else 0)
             assert_same(expected, contents(NODE))
             assert sorted(set(re.findall(r"'([^']*)' of database 0(?! without)", said))) == sorted(refused), said
-            assert kind == "aof" or say(NODE, "KEYS other:*") == [[]]
+            assert sorted(say(NODE, "KEYS other:*")[0]) == [b"other:long-ttl", b"other:short-ttl"]
+            assert say(NODE, "HPEXPIRETIME other:long-ttl FIELDS 2 a b") == [[b"%d" % FAR_MS, b"-1"]]
 
 
 def packed(items, header=6):
@@ -168,7 +169,7 @@ def refused_entries_are_named():
     say(REDIS, ["RPUSH", "list", "x" * 2**20 + "x"], ["SADD", "other:set", *range(2100), "x" * 2**20 + "x"], ["SET", "other:" + "k" * 2**16, 1],
         ["FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)"], "CONFIG SET maxmemory-policy allkeys-lfu", "SAVE")
     said = load(DIR / "dump.rdb", code=1)
-    for text in ("'other:set' of database 0 is a collection with an element over the size limit", "kkk...' of database 0)", "library (1)"):
+    for text in ("'other:set' of database 0 is a collection with an element over the size limit", "kkk...' of database 0)"):
         assert text in said, said
     assert_equal()
     assert say(NODE, "KEYS other:*") == [[]]

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/collections/field_ttl.h"
 #include "engine/core/engine.h"
 #include "engine/erasure/record.h"
 #include "engine/expiry/ttl.h"
@@ -281,7 +282,7 @@ static int send_piece(void *arg, const uint8_t *command, size_t n) {
 static int hear_length(struct run *r, size_t nth, const struct resp_reader *reply) {
   (void)nth;
   if (reply->has_error) return is_error(reply, "NOPERM") ? DW_OK : refused(r, reply);
-  r->temporary.incomplete |= number_in(reply->text.data, reply->text.len) != r->temporary.count;
+  r->temporary.incomplete |= number_in(reply->text.data, reply->text.len) < r->temporary.count;
   return DW_OK;
 }
 
@@ -294,7 +295,7 @@ static int check_length(struct run *r, const struct collection *c) {
                                          [VALUE_ZSET] = "ZCARD",
                                          [VALUE_STREAM] = "XLEN"};
   const int rc = ask_about(r, commands[c->type], r->temporary.name.data, r->temporary.name.len);
-  r->temporary.count = c->count;
+  r->temporary.count = collection_stored_count(c) - field_ttl_count(c); /* the others may have expired */
   r->expects_errors = true;
   return rc ? rc : exchange(r, hear_length);
 }
@@ -318,13 +319,14 @@ static int build_and_rename(struct run *r, struct collection *c) {
 
 /* Sets *fate unless the attempt must be repeated. */
 static int try_in_pieces(struct run *r, const struct item *i, struct collection *c, enum fate *fate) {
+  const struct value_head head = collection_head(c);
   struct last_erasure last;
   int rc = erased_keys_ask(&r->primary, &c->key, 1, &last);
   if (rc == DW_OK) rc = ask_time(r);
   if (rc || (rc = exchange(r, hear_time))) return rc;
   if (source_lacks(r, &last))
     *fate = FATE_ERASED;
-  else if (deadline_passed(i->deadline_ms, r->now_ms))
+  else if (deadline_passed(value_expiry_ms(&head), r->now_ms))
     *fate = FATE_EXPIRED;
   else if ((rc = build_and_rename(r, c)) == DW_OK && r->temporary.refused)
     *fate = FATE_REFUSED;
@@ -418,11 +420,11 @@ static int take_collection(struct run *r, struct item *i) {
   struct collection c;
   int rc = open_source(r, i, &c);
   if (rc == DW_OK && c.bytes + c.count <= COMPARED_BYTES) {
-    rc = rdb_write_bytes(&w, &(uint8_t){(uint8_t)rdb_type_of(c.type)}, 1);
+    rc = rdb_write_bytes(&w, &(uint8_t){(uint8_t)rdb_type_of(&c)}, 1);
     if (rc == DW_OK) rc = rdb_write_collection(&w, &c);
     if (rc == DW_OK) rc = rdb_finish_payload(&w);
   }
-  i->vlen = w.out.len <= COMPARED_BYTES ? w.out.len : 0;
+  i->vlen = w.out.len <= COMPARED_BYTES && !w.is_ambiguous ? w.out.len : 0;
   i->in_pieces = !i->vlen || i->vlen + c.count * ELEMENT_BYTES > ONE_WRITE_BYTES;
   collection_close(&c);
   if (rc == DW_OK && i->vlen) rc = buf_append(&r->bytes, w.out.data, i->vlen);

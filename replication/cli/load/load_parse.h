@@ -74,6 +74,7 @@ struct load_parser {
   bool aof;              /* it is Redis's append-only file: seen by its beginning, or set by the caller */
   bool keeps_deadlines;  /* set by the caller if the node does not expire keys during the load */
   bool postponed;        /* a deadline was: load_ttl.h */
+  bool postponed_field;  /* likewise, of a hash field */
   struct buf keys;       /* the keys of the command that is being passed to the sink (load_command.h) */
   struct buf multi_keys; /* the keys of the open transaction */
   struct buf arguments;  /* memory for a struct cmd */
@@ -107,6 +108,7 @@ int load_resp_end(struct load_parser *, bool last);
 int load_resp_feed(struct load_parser *, const uint8_t *, size_t);
 /* load_resp.c, for load_rewrite.c. Returns the expiry time to send in place of `ms` (load_ttl.h). */
 uint64_t load_postpone(struct load_parser *, uint64_t ms);
+uint64_t load_postpone_field(struct load_parser *, uint64_t ms); /* the same for a hash field; 0 stays 0 */
 /* Reports unsupported data as "<key> <verb> a <kind>". The key may be NULL. */
 void load_refuse(struct load_parser *, const struct slice *key, const char *verb, const char *kind);
 /* Warns that the key is loaded without `what`. */

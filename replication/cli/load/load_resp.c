@@ -58,6 +58,12 @@ uint64_t load_postpone(struct load_parser *p, uint64_t ms) {
   return ms + POSTPONED_MS;
 }
 
+uint64_t load_postpone_field(struct load_parser *p, uint64_t ms) {
+  const uint64_t sent = ms ? load_postpone(p, ms) : 0;
+  p->postponed_field |= sent != ms;
+  return sent;
+}
+
 /* An unknown database is fatal. If the SELECT were merely rejected, later commands would go to the previous
  * database. */
 static int select_database(struct load_parser *p, uint64_t db) {
@@ -88,9 +94,12 @@ static int on_item(void *arg, const struct rdb_item *item) {
   if (item->kind == RDB_REFUSED) load_refuse(p, p->rdb.has_key ? &key : NULL, "is", item->what);
   if (item->kind == RDB_OMITTED) load_omit(p, key, item->what);
   p->keys.len = 0;
-  const int rc = load_keys_add(&p->keys, p->database, key);
+  const int rc = p->rdb.has_key ? load_keys_add(&p->keys, p->database, key) : DW_OK;
+  struct rdb_item sent = *item;
+  sent.deadline_ms = load_postpone_field(p, item->deadline_ms);
   return rc ? rc
-            : load_value_item(&p->dump_value, key, p->rdb.deadline_ms ? load_postpone(p, p->rdb.deadline_ms) : 0, item);
+            : load_value_item(&p->dump_value, key, p->rdb.deadline_ms ? load_postpone(p, p->rdb.deadline_ms) : 0,
+                              &sent);
 }
 
 /* Names the place in the dump where the current error has occurred. */

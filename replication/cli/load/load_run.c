@@ -366,7 +366,7 @@ static int read_directory(struct load *l) {
 /* Also after a failure: what was loaded is not to live for ever. */
 static bool restore_deadlines(const struct load *l, const char *address) {
   uint64_t count;
-  if (load_restore_deadlines(address, (unsigned)l->timeout_ms, &count))
+  if (load_restore_deadlines(address, (unsigned)l->timeout_ms, l->parser.postponed_field, &count))
     return cli_wrong(
         "load",
         "could not set all expiry times, so some loaded keys may never expire; empty the node and load again: %s",

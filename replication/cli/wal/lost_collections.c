@@ -95,6 +95,11 @@ static int put_field(struct lost_collection *l, const struct change *c, const st
   const struct collection *m = &c->metadata;
   const struct treap_node *old = treap_find(l->elements, e->field.data, e->field.n);
   enum fate fate = FATE_PUT;
+  const bool changes_ttl = m->operation == DID_HEXPIRE || m->operation == DID_HPERSIST;
+  if ((e->state == ELEMENT_PUT || c->replaces) && (e->deadline_ms || changes_ttl)) { /* the replay sets no field TTLs */
+    skip(l, c);
+    return track(&l->elements, e->field, FATE_KNOWN, e->value);
+  }
   if (e->state == ELEMENT_UNCHANGED && !c->replaces) {
     if (old && fate_of(old) != FATE_DELETED) return DW_OK;
     fate = FATE_KNOWN;

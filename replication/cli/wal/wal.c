@@ -202,6 +202,7 @@ static void print_element(const struct change *c, const struct changed_element *
   while (stream_take_string(&strings, &string)) print_slice(string, whole);
   if (!deleted && (type == VALUE_HASH || type == VALUE_LIST || type == VALUE_SPLIT)) print_slice(e->value, whole);
   if (!deleted && type == VALUE_ZSET) printf(" %.17g", zset_score_of(e->value));
+  if (!deleted && e->deadline_ms) printf(" expires_ms %llu", (unsigned long long)e->deadline_ms);
   putchar('\n');
 }
 

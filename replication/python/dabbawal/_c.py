@@ -456,6 +456,7 @@ dw_change = Struct(
     entries_read=I64,
     seen_ms=U64,
     deliveries=U64,
+    field_deadline_ms=U64,
 )
 dw_feed_options = Struct(
     dict,

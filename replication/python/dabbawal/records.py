@@ -341,6 +341,7 @@ class Change:
     entries_read: int
     seen_ms: int
     deliveries: int
+    field_deadline_ms: int
 
 
 @dataclass(frozen=True)

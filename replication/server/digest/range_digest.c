@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "engine/collections/field_ttl.h"
 #include "engine/core/engine.h"
 #include "engine/feed/elements.h"
 #include "replication/server/resp/protocol/codec.h"
@@ -89,7 +90,8 @@ static void add_element(struct range_digest *d, const dw_change *c) {
   uint64_t score;
   memcpy(&score, &c->score, sizeof score);
   if (c->type != DW_TYPE_STREAM)
-    add_content(d, (struct item){'e', c->field, c->value, {c->type == DW_TYPE_LIST ? d->index++ : score}});
+    add_content(d, (struct item){
+                       'e', c->field, c->value, {c->type == DW_TYPE_LIST ? d->index++ : score, c->field_deadline_ms}});
   for (size_t i = 0; i < c->field_count; i++)
     add_content(d, (struct item){'f', c->fields[i].name, c->fields[i].value, {c->id.ms, c->id.seq, i}});
 }
@@ -148,7 +150,8 @@ static int begin_key(struct range_digest *d) {
   }
   d->in_collection = true;
   d->index = 0;
-  const int rc = lister_begin(&d->lister, d->snapshot, database_ns(d->request.db), d->iter);
+  int rc = lister_begin(&d->lister, d->snapshot, database_ns(d->request.db), d->iter);
+  if (rc == DW_OK) rc = field_ttl_hide_expired(&d->lister.collection, d->now_ms);
   if (rc || engine_iter_type(d->iter) != VALUE_STREAM) return rc;
   const struct stream_state s = stream_get_state(&d->lister.collection);
   add_content(d, (struct item){'s', .numbers = {s.last_id.ms, s.last_id.seq, s.max_deleted_id.ms, s.max_deleted_id.seq,
@@ -168,7 +171,8 @@ static int visit_key(struct range_digest *d, bool *done) {
   if ((*done = !dw_iter_valid(d->iter))) return dw_iter_status(d->iter);
   const struct slice key = current_key(d);
   const bool readable = !d->request.user || user_may_key(d->request.user, PERM_READ, key.data, key.n);
-  if (readable && !deadline_passed(dw_iter_deadline(d->iter), d->now_ms)) {
+  const struct value_head head = engine_iter_head(d->iter);
+  if (readable && !deadline_passed(value_expiry_ms(&head), d->now_ms)) {
     *done = d->keys && (d->keys == d->request.max_keys || d->cost >= DIGEST_COST || d->listed.len >= LISTED_BYTES);
     if (*done) d->next = key;
     return *done ? DW_OK : begin_key(d);

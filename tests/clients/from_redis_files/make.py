@@ -1,6 +1,6 @@
 """Makes the files in this folder: a dump and an append-only file that a server wrote with its default encodings, and the data that it held.
 
-The present files are from conda-forge's redis-server 8.8.0 and valkey-server 9.1.0. The loader must refuse the keys that begin with "other:".
+The present files are from conda-forge's redis-server 8.8.0 and valkey-server 9.1.0. The keys that begin with "other:" are checked separately.
 
 usage: make.py redis|valkey SERVER_PROGRAM
 """

@@ -21,7 +21,7 @@ SCRIPT = "redis.call('SET',KEYS[1],'v')"
 LIBRARY = "#!lua name=l\nredis.register_function('f', function(keys) redis.call('SET', keys[1], 'v') end)"
 
 # Each command gets keys of its own: @ is followed by a letter that selects the value in FILL. Other letters are free keys.
-FILL = {"@s": "SET @s 1 EX 9000", "@h": "HSET @h f 1", "@l": "RPUSH @l 1 2", "@S": "SADD @S a b", "@z": "ZADD @z 1 a 2 b",
+FILL = {"@s": "SET @s 1 EX 9000", "@h": "HSET @h f 1", "@t": "HSETEX @t EX 9000 FIELDS 1 f 1", "@l": "RPUSH @l 1 2", "@S": "SADD @S a b", "@z": "ZADD @z 1 a 2 b",
         "@x": "XADD @x 1-1 f v; XADD @x 2-1 f v; XGROUP CREATE @x g 0; XREADGROUP GROUP g c COUNT 1 STREAMS @x >"}
 KEY_WRITES = f"""
     SET @n v|SETEX @n 9000 v|PSETEX @n 9000000 v|SETNX @n v|GETSET @s v|GETDEL @s|MSET @n v @m v|MSETNX @n v|APPEND @s v|SETRANGE @s 1 v
@@ -31,6 +31,8 @@ KEY_WRITES = f"""
     FCALL $function 1 @n
     SETBIT @s 20 1|BITOP NOT @n @s|BITFIELD @s SET u8 8 5|DW.UNLESSERASED $mark INCR @s
     HSET @h g 1|HMSET @h g 1|HSETNX @h g 1|HINCRBY @h f 1|HINCRBYFLOAT @h f 0.5|HDEL @h f
+    HEXPIRE @h 9000 FIELDS 1 f|HPEXPIRE @h 9000000 FIELDS 1 f|HEXPIREAT @h {LATER_S} FIELDS 1 f|HPEXPIREAT @h {LATER_MS} FIELDS 1 f
+    HPERSIST @t FIELDS 1 f|HGETEX @t PERSIST FIELDS 1 f|HSETEX @h EX 9000 FIELDS 1 g 1|HGETDEL @h FIELDS 1 f
     SADD @S c|SMOVE @S @n a|SPOP @S|SINTERSTORE @n @S|SUNIONSTORE @n @S|SDIFFSTORE @n @S|SREM @S a
     LPUSH @l a|RPUSH @l a|LPUSHX @l a|RPUSHX @l a|LSET @l 0 a|LTRIM @l 0 0|LINSERT @l BEFORE 2 a|LREM @l 1 1|LPOP @l|RPOP @l|SORT @l STORE @n
     LMOVE @l @n LEFT LEFT|RPOPLPUSH @l @n|LMPOP 1 @l LEFT|BLPOP @l 0|BRPOP @l 0|BLMOVE @l @n LEFT LEFT 0|BRPOPLPUSH @l @n 0|BLMPOP 0 1 @l LEFT

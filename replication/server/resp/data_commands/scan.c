@@ -134,7 +134,8 @@ static int collect(dw_iter *it, const struct reading *r, uint64_t now_ms, struct
     size_t n;
     const char *key = dw_iter_key(it, &n);
     if (looked == o->count || k->keys.len >= k->max_bytes) return buf_append(&k->next, key, n);
-    if (deadline_passed(dw_iter_deadline(it), now_ms)) continue;
+    const struct value_head head = engine_iter_head(it);
+    if (deadline_passed(value_expiry_ms(&head), now_ms)) continue;
     if (engine_iter_type(it) > VALUE_STREAM || !(o->types >> engine_iter_type(it) & 1)) continue;
     if (o->match && !resp_glob(o->match, o->match_n, key, n)) continue;
     rc = resp_bulk(&k->keys, key, n);

@@ -28,6 +28,7 @@ struct key_command {
   unsigned db;           /* the database that the functions below use; a command that changes it must restore it */
   uint64_t deadline_ms;  /* the expiry time of the key that was read last; 0: it has none, or does not exist */
   dw_lsn first_reserved; /* of the same key; see struct value_head */
+  uint64_t read_ms;      /* likewise */
   uint8_t type;          /* of the same key: VALUE_BYTES, VALUE_HASH and so on */
   bool splits;           /* set around a put, to store the value in pieces unless the job changes it otherwise */
 

@@ -59,6 +59,7 @@ static int see(void *arg, const char *val, size_t n) {
 static void take_head(struct key_command *e, struct value_head head) {
   e->deadline_ms = head.deadline_ms;
   e->first_reserved = head.first_reserved;
+  e->read_ms = head.read_ms;
   e->type = head.type;
 }
 
@@ -79,9 +80,11 @@ static int note(struct key_command *e, const uint8_t *key, size_t klen) {
 static int look_at_point(struct key_command *e, const uint8_t *key, size_t klen, struct looking *l) {
   int rc = note(e, key, klen);
   if (rc == DW_OK) rc = engine_point_look_any(e->point, database_ns(e->db), key, klen, see, l);
-  if (rc == DW_OK) take_head(e, engine_point_head(e->point));
-  e->holds_ms = earlier_expiry(e->holds_ms, e->deadline_ms);
-  return rc;
+  if (rc) return rc;
+  const struct value_head head = engine_point_head(e->point);
+  take_head(e, head);
+  e->holds_ms = earlier_expiry(e->holds_ms, value_expiry_ms(&head));
+  return DW_OK;
 }
 
 const struct overlay_entry *key_buffered_value(const struct key_command *e, const uint8_t *key, size_t klen) {
