@@ -189,7 +189,8 @@ static int ask_field_times(struct walk *w, const struct resp_reader *reply) {
 static int restore_fields(struct walk *w, const struct resp_reader *reply) {
   struct slice key, field;
   ull meant;
-  int rc = take_bytes(&w->awaited, &key) ? DW_OK : malformed("HPEXPIRETIME");
+  int rc = DW_OK;
+  if (!take_bytes(&w->awaited, &key)) return malformed("HPEXPIRETIME");
   for (size_t i = 0; rc == DW_OK && i < resp_reader_elements(reply); i++) {
     if (!take_bytes(&w->awaited, &field) || !parse_time(element(reply, i), &meant)) return malformed("HPEXPIRETIME");
     if (!meant) continue;
