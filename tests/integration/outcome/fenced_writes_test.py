@@ -21,7 +21,8 @@ SCRIPT = "redis.call('SET',KEYS[1],'v')"
 LIBRARY = "#!lua name=l\nredis.register_function('f', function(keys) redis.call('SET', keys[1], 'v') end)"
 
 # Each command gets keys of its own: @ is followed by a letter that selects the value in FILL. Other letters are free keys.
-FILL = {"@s": "SET @s 1 EX 9000", "@h": "HSET @h f 1", "@t": "HSETEX @t EX 9000 FIELDS 1 f 1", "@l": "RPUSH @l 1 2", "@S": "SADD @S a b", "@z": "ZADD @z 1 a 2 b",
+FILL = {"@s": "SET @s 1 EX 9000", "@h": "HSET @h f 1", "@l": "RPUSH @l 1 2", "@S": "SADD @S a b", "@z": "ZADD @z 1 a 2 b",
+        "@t": "HSETEX @t EX 9000 FIELDS 1 f 1",
         "@x": "XADD @x 1-1 f v; XADD @x 2-1 f v; XGROUP CREATE @x g 0; XREADGROUP GROUP g c COUNT 1 STREAMS @x >"}
 KEY_WRITES = f"""
     SET @n v|SETEX @n 9000 v|PSETEX @n 9000000 v|SETNX @n v|GETSET @s v|GETDEL @s|MSET @n v @m v|MSETNX @n v|APPEND @s v|SETRANGE @s 1 v
