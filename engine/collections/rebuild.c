@@ -78,7 +78,7 @@ int collection_consider_rebuild(struct collection *c, enum collection_operation 
   const uint64_t cost = records_cost(c), copy = cost_of_copy(c);
   const uint64_t read_bytes = c->saved_bytes > c->bytes ? c->saved_bytes - c->bytes : 0;
   if (!c->id_n || c->may_stage || c->stays_in_place || stores_new_elements(c, saving) || c->changes.index.count < 2 ||
-      (saving ? copy > MAX_COPY_FACTOR * (cost + read_bytes) : cost < MAX_COST))
+      !c->keyspace.log || (saving ? copy > MAX_COPY_FACTOR * (cost + read_bytes) : cost < MAX_COST))
     return DW_OK;
   const int rc = write_view_expect_long(c->keyspace.log);
   c->stays_in_place = !collection_may_rebuild(c, copy);

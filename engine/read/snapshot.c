@@ -106,6 +106,19 @@ static int create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
   return DW_OK;
 }
 
+static void release_nothing(struct open_handle *open_handle) {
+  (void)open_handle;
+}
+
+int snap_point_lend(const struct snap_point *p, struct handle_list *in, dw_snapshot **out) {
+  dw_snapshot *s = calloc(1, sizeof *s);
+  if (!s) return dw_fail_nomem(sizeof *s);
+  s->at = *p;
+  handle_register(&s->open_handle, in, release_nothing);
+  *out = s;
+  return DW_OK;
+}
+
 int dw_snapshot_create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
   CANCEL_GUARD;
   if (!e || !out) return dw_fail(DW_INVALID, "dw_snapshot_create: the engine and the output pointer must not be NULL");

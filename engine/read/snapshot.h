@@ -21,6 +21,9 @@ void snap_point_drop(struct snap_point *);
 int snap_point_get(const struct snap_point *, const struct read_key *, size_t klen, struct store_copy *);
 /* Like iter_adopt, for a store iterator that was created on this view. */
 int snap_point_adopt(const struct snap_point *, uint8_t ns, struct handle_list *, struct store_iter *, dw_iter **out);
+/* Creates a snapshot that reads this view without owning it. The view must be valid during each read, and the caller
+ * destroys the snapshot. Returns DW_OK or DW_NO_MEMORY. */
+int snap_point_lend(const struct snap_point *, struct handle_list *, dw_snapshot **out);
 
 struct recent_writes;
 /* Creates a snapshot of the store, overlaid with the keys in `ns` that are logged but not applied, and then with
