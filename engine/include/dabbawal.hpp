@@ -48,6 +48,7 @@
 #include "dabbawal_engine.hpp"
 #include "dabbawal_feed.hpp"
 #include "dabbawal_multi_primary.hpp"
+#include "dabbawal_operations.hpp"
 #include "dabbawal_server.hpp"
 #include "dabbawal_two_phase.hpp"
 

@@ -87,7 +87,7 @@ DW_API int dw_fields_find(dw_fields *, const void *name, size_t name_len, dw_byt
 /* ---- writing --------------------------------------------------------------------------------- */
 
 /* Each of these changes `n` elements in one atomic commit, keeps the key's expiry time, and blocks like dw_write.
- * The change cannot be part of a batch or a transaction.
+ * dabbawal_operations.h has the other types, and these changes as part of a transaction.
  *
  * The token, the count and the LSN may be NULL. The token works as with dw_batch_token, and a retry returns the
  * original count, or 0 once an erasure has removed it. The count is the number of elements that were new, or that were

@@ -19,15 +19,17 @@ static void plan_clear(struct plan *p) {
   buf_free(&p->conditions);
   buf_free(&p->adds);
   buf_free(&p->ttls);
+  buf_free(&p->steps);
 }
 
 static int plan_copy(struct plan *to, const struct plan *from) {
   *to = *from;
-  to->conditions = to->adds = to->ttls = (struct buf){0};
+  to->conditions = to->adds = to->ttls = to->steps = (struct buf){0};
   if (from->reads) to->reads = read_set_ref(from->reads);
   int rc = from->conditions_n ? buf_append(&to->conditions, from->conditions.data, from->conditions.len) : DW_OK;
   if (rc == DW_OK && from->adds_n) rc = buf_append(&to->adds, from->adds.data, from->adds.len);
   if (rc == DW_OK && from->ttls.len) rc = buf_append(&to->ttls, from->ttls.data, from->ttls.len);
+  if (rc == DW_OK && from->steps.len) rc = buf_append(&to->steps, from->steps.data, from->steps.len);
   return rc;
 }
 
@@ -129,7 +131,7 @@ static int check_history(void *arg, struct write_view *v) {
 
 /* A plan with few reads has no budget, so that it never depends on a free worker unless its trigger does. */
 static int use_keys_or_move(struct run *r, struct write_view *v, dw_batch *out) {
-  const bool has_budget = r->plan->conditions_n + r->plan->adds_n > FEW_READS;
+  const bool has_budget = r->plan->conditions_n + r->plan->adds_n > FEW_READS || r->plan->steps.len;
   write_view_protect(v, check_history, r);
   const int rc = write_view_begin_short(v) && has_budget ? use_keys(r, v, out) : DW_OK;
   if (write_view_end_short(v)) return write_view_run_long(v, out, use_keys, r);
@@ -164,7 +166,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 }
 
 static bool needs_format_2(const struct plan *p) {
-  return p->has_token || p->ttls.len || p->locking;
+  return p->has_token || p->ttls.len || p->steps.len || p->locking;
 }
 
 static void prefetch_keys(dw_engine *e, struct run *r) {

@@ -1,7 +1,7 @@
 /* A batch's plan holds everything besides its plain operations: conditions, counter increments, TTLs, an idempotency
- * token and a transaction's read set. It is allocated on first use. The log leader evaluates it as a conditional
- * write (conditional_write.h). Like the error message, the result is stored in the thread that receives the write's
- * result. */
+ * token, and a transaction's read set and steps (plan_steps.h). It is allocated on first use. The log leader evaluates
+ * it as a conditional write (conditional_write.h). Like the error message, the result is stored in the thread that
+ * receives the write's result. */
 #ifndef DW_ENGINE_TXN_BATCH_PLAN_H
 #define DW_ENGINE_TXN_BATCH_PLAN_H
 
@@ -32,7 +32,8 @@ struct plan {
   uint32_t conditions_n;
   struct buf adds; /* encoded by counter.c */
   uint32_t adds_n;
-  struct buf ttls; /* an array of struct plan_ttl, in operation order */
+  struct buf ttls;  /* an array of struct plan_ttl, in operation order */
+  struct buf steps; /* encoded by plan_steps.c */
   bool has_token;
   dw_token token;                     /* valid if has_token is set */
   const struct plan_locking *locking; /* borrowed; set only during txn_commit_locking */
@@ -57,7 +58,7 @@ struct plan_own {
   const struct plan *plan;
   struct write_view *view;
   const uint8_t *body;
-  size_t n, at, ends_at;
+  size_t n, at, ends_at, steps_at;
   uint32_t ops;
 };
 int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* stops at `ops` operations in total */
@@ -65,13 +66,14 @@ int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* stops at `
 /* These load the keys that the conditions and the increments will read (prefetch_now). */
 void conditions_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
 void adds_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
-/* Calls `visit` with the key of each increment. */
+/* Calls `visit` with the key of each increment and each step. */
 void adds_each_key(const struct plan *, void (*visit)(void *arg, const void *key, size_t n), void *arg);
 enum conditions_part { CONDITIONS_ON_VALUES, CONDITIONS_ON_HISTORY /* only the log leader can check these */ };
 /* Checks the part's conditions with an index below *failed (condition.c). On DW_CONFLICT, lowers *failed to that of the
  * condition that failed. */
 int conditions_check(const struct plan *, struct write_view *, enum conditions_part, uint32_t *failed);
-/* Adds the counter increments to `out`, interleaved in order with the batch's own operations (counter.c). */
+/* Adds the counter increments and the steps to `out`, interleaved in order with the batch's own operations (counter.c).
+ */
 int adds_apply(const struct plan *, struct write_view *, dw_batch *out, struct plan_result *);
 
 #endif

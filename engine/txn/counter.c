@@ -9,6 +9,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/read/prefetch.h"
+#include "engine/txn/plan_steps.h"
 #include "wal/base/status.h"
 
 static const dw_bounds unbounded = {INT64_MIN, INT64_MAX};
@@ -171,6 +172,7 @@ void adds_each_key(const struct plan *p, void (*visit)(void *, const void *, siz
     at = take(at, &a);
     visit(arg, a.key, a.klen);
   }
+  steps_each_key(p, visit, arg);
 }
 
 static void show(struct plan_result *r, uint32_t i, int64_t value) {
@@ -183,19 +185,21 @@ int adds_apply(const struct plan *p, struct write_view *v, dw_batch *out, struct
   struct counter_deltas notes = {.n = 0};
   struct plan_own own = {.plan = p, .view = v};
   const uint8_t *at = p->adds.data;
-  if (!p->adds_n && !p->ttls.len) return DW_OK;
+  if (!p->adds_n && !p->ttls.len && !p->steps.len) return DW_OK;
   int rc = write_view_batch(v, &own.body, &own.n);
   if (own.n) write_view_drop_batch(v);
   for (uint32_t i = 0; rc == DW_OK && i < p->adds_n; i++) {
     struct add a;
     int64_t value = 0;
     at = take(at, &a);
-    rc = plan_copy_own(&own, a.after, out);
+    rc = steps_apply(&own, i, out, result);
+    if (rc == DW_OK) rc = plan_copy_own(&own, a.after, out);
     if (rc) break;
     rc = counter_add(v, out, NS_USER, a.key, a.klen, a.delta, &a.bounds, &value, &notes);
     if (rc == DW_OK || rc == DW_CONFLICT) show(result, i, value);
     if (rc == DW_CONFLICT || rc == DW_INVALID || rc == DW_WRONG_TYPE) dw_fail_prefix(rc, "add %u", i);
   }
+  if (rc == DW_OK) rc = steps_apply(&own, UINT32_MAX, out, result);
   if (rc == DW_OK) rc = plan_copy_own(&own, UINT32_MAX, out);
   return rc ? rc : counter_write_deltas(v, out, &notes);
 }

@@ -3,6 +3,7 @@
  *
  *   begin      only allocates memory. It takes no lock and logs nothing, so an abandoned transaction blocks no writer
  *   get, iter  the first read takes a snapshot (snapshot.c). Own writes are overlaid on it (txn_write_set.h)
+ *   operate    changes a private copy of a collection (txn_collections.h), and notes the operation for the commit
  *   commit     submits the batch with the read set (txn_read_set.h) as a condition (conditional_write.h)
  *
  * Transactions are therefore serializable in log order. A read-only transaction is serialized at its snapshot and needs
@@ -19,6 +20,7 @@
 #include "engine/role/withhold.h"
 #include "engine/store/over.h"
 #include "engine/txn/batch_plan.h"
+#include "engine/txn/txn_collections.h"
 #include "engine/txn/txn_read_set.h"
 #include "engine/txn/txn_write_set.h"
 #include "wal/base/status.h"
@@ -31,6 +33,7 @@ struct dw_txn {
   struct snap_point at; /* `at` and `reads` are set by the first read */
   struct txn_reads *reads;
   struct txn_writes writes;
+  struct txn_collections collections;
   dw_batch batch;
 };
 
@@ -58,6 +61,7 @@ int dw_txn_begin(dw_engine *e, const dw_read_options *ro, dw_txn **out) {
 void dw_txn_destroy(dw_txn *t) {
   CANCEL_GUARD;
   if (!t || handle_inherited(&t->open_handle)) return;
+  txn_collections_free(&t->collections);
   handle_unregister(&t->open_handle);
   read_set_unref(t->reads);
   txn_writes_free(&t->writes);
@@ -74,7 +78,8 @@ dw_batch *dw_txn_batch(dw_txn *t) {
 static int use(dw_txn *t) {
   if (t->ended)
     return dw_fail(DW_INVALID,
-                   "the transaction has already been committed, or its commit was rejected; begin a new transaction");
+                   "the transaction has already been committed, or its commit was rejected, or an operation failed "
+                   "halfway; begin a new transaction");
   if (handle_enter(&t->open_handle)) return DW_OK;
   return dw_fail(
       DW_CLOSED,
@@ -97,7 +102,9 @@ static int take_point(dw_txn *t) {
 
 static int get(dw_txn *t, const struct read_key *k, size_t klen, struct store_copy *copy) {
   struct wal_op own;
-  int rc = t->batch.ops ? txn_writes_find(&t->writes, &t->batch, k->internal, klen + 1, &own) : DW_NOT_FOUND;
+  int rc;
+  if (txn_collections_answer_get(&t->collections, (struct slice){k->internal + 1, klen}, &rc)) return rc;
+  rc = t->batch.ops ? txn_writes_find(&t->writes, &t->batch, k->internal, klen + 1, &own) : DW_NOT_FOUND;
   if (rc == DW_OK && own.type != OP_PUT) return DW_NOT_FOUND;
   if (rc == DW_OK) {
     const size_t head = value_head_bytes(t->batch.tag, own.val, own.vlen);
@@ -163,6 +170,34 @@ int dw_txn_put(dw_txn *t, const void *key, size_t klen, const void *val, size_t 
 int dw_txn_delete(dw_txn *t, const void *key, size_t klen) {
   if (!t || t->ended) return refuse_write(t, "dw_txn_delete");
   return dw_batch_delete(&t->batch, key, klen);
+}
+
+/* ---- collections and expiry times ---------------------------------------------------------- */
+
+static int operate(dw_txn *t, struct execution *x) {
+  struct txn_collections *c = &t->collections;
+  int rc = take_point(t);
+  if (rc == DW_OK && !c->snapshot) {
+    *c = (struct txn_collections){.reads = t->reads, .writes = &t->writes, .batch = &t->batch};
+    rc = snap_point_lend(&t->at, t->open_handle.in, &c->snapshot);
+  }
+  if (rc) return rc;
+  x->now_ms = dw_now_ms(t->e);
+  rc = txn_collections_execute(c, x);
+  t->ended = rc && x->changed;
+  return rc;
+}
+
+int dw_txn_operate(dw_txn *t, const dw_operation *op, dw_result *result) {
+  CANCEL_GUARD;
+  struct execution x = {op, .discards = !result};
+  int rc = t ? operation_check("dw_txn_operate", op) : dw_fail_null("dw_txn_operate", "the transaction");
+  if (t && rc == DW_OK && (rc = use(t)) == DW_OK) {
+    rc = operate(t, &x);
+    handle_leave_exclusive(&t->open_handle);
+  }
+  execution_finish(&x, rc == DW_OK, result);
+  return rc;
 }
 
 /* ---- committing ---------------------------------------------------------------------------- */

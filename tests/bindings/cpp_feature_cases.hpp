@@ -56,6 +56,42 @@ START_TEST(a_transaction_has_counters_a_token_and_an_asynchronous_commit) {
 }
 END_TEST
 
+START_TEST(operations_run_alone_and_in_transactions) {
+  using collections::operation;
+  engine db(root / "db");
+  const auto pushed = operate(db, operation(DW_OP_LIST_PUSH, "l").value("a").value("b").value("c"));
+  ck_assert(pushed.count() == 3 && pushed.lsn() > 0);
+  dabbawal::snapshot before(db);
+  dabbawal::transaction txn(db);
+  const auto popped = operate(txn, operation(DW_OP_LIST_POP, "l").reverse().limit(2));
+  ck_assert(popped.size() == 2 && to_view(popped[0].value) == "c" && to_view(popped[1].value) == "b");
+  operate(txn, operation(DW_OP_ZSET_ADD, "z").name("low", 1).name("high", 5));
+  operate(txn, operation(DW_OP_GROUP_CREATE, "s").group("g"));
+  const dw_stream_id id = operate(txn, operation(DW_OP_STREAM_ADD, "s").id({7, 1}).field("f", "v")).id();
+  operate(txn, operation(DW_OP_EXPIRE_AFTER, "z").ms(3600000));
+  txn.commit();
+  ck_assert_uint_eq(query(before, operation(DW_OP_LIST_RANGE, "l").range(1)).size(), 2);
+  ck_assert_uint_eq(query(db, operation(DW_OP_LIST_RANGE, "l")).size(), 1);
+  ck_assert(to_view(query(db, operation(DW_OP_ZSET_RANGE_BY_SCORE, "z").scores(2, 9))[0].name) == "high");
+  ck_assert(collections::key_describe(db, "z")->deadline_ms > 0);
+  ck_assert_uint_eq(operate(db, operation(DW_OP_GROUP_READ, "s").group("g", "me").limit(9))[0].id.ms, 7);
+  ck_assert_uint_eq(operate(db, operation(DW_OP_GROUP_ACK, "s").group("g").entry(id)).count(), 1);
+  ck_assert_int_eq(try_query(db, operation(DW_OP_LIST_POP, "l")).error().code(), DW_INVALID);
+  ck_assert_int_eq(try_operate(db, operation(DW_OP_LIST_RANGE, "l")).error().code(), DW_INVALID);
+  const dw_token token = dabbawal::make_token();
+  ck_assert_int_eq(try_operate(db, operation(DW_OP_LIST_POP, "l").limit(1), {}, &token).error().code(), DW_INVALID);
+
+  dw_operation raw = operation(DW_OP_LIST_RANGE, "l").in_c();
+  dw_result out;
+  ck_assert_int_eq(dw_query(nullptr, nullptr, &raw, &out), DW_INVALID);
+  ck_assert_int_eq(dw_query(db.handle(), nullptr, nullptr, &out), DW_INVALID);
+  ck_assert_int_eq(dw_snapshot_query(before.handle(), &raw, nullptr), DW_INVALID);
+  ck_assert_int_eq(dw_txn_operate(txn.handle(), &raw, &out), DW_INVALID); /* it has ended */
+  raw.reserved[3] = 1;
+  ck_assert_int_eq(dw_query(db.handle(), nullptr, &raw, &out), DW_INVALID);
+}
+END_TEST
+
 START_TEST(hashes_and_sets_are_written_and_read) {
   engine db(root / "db");
   const dw_token token = dabbawal::make_token();
@@ -361,6 +397,7 @@ END_TEST
 static void add_feature_cases(TCase *t) {
   tcase_add_test(t, conditions_guard_a_batch);
   tcase_add_test(t, a_transaction_has_counters_a_token_and_an_asynchronous_commit);
+  tcase_add_test(t, operations_run_alone_and_in_transactions);
   tcase_add_test(t, hashes_and_sets_are_written_and_read);
   tcase_add_test(t, a_feed_continues_at_its_consumers_position);
   tcase_add_test(t, an_encrypted_node_is_backed_up_and_restored);
