@@ -21,6 +21,7 @@ OPTION_CONSTANTS = [OPTION_TABLE, HEADERS / "dabbawal.h", ROOT / "wal/format.h",
 TITLES = {
     "dabbawal.h": "Core declarations",
     "dabbawal_collections.h": "Hashes and sets",
+    "dabbawal_operations.h": "Operations on all types",
     "dabbawal_feed.h": "Change feed",
     "dabbawal_failover.h": "Automatic failover",
     "dabbawal_server.h": "Ports and metrics",
