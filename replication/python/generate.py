@@ -19,7 +19,7 @@ NOTICE = "generate.py writes this file from the C headers. Do not edit it."
 INTEGERS = {"int": "INT", "unsigned": "U32", "uint8_t": "U8", "uint16_t": "U16", "uint32_t": "U32", "uint64_t": "U64",
             "int32_t": "INT", "int64_t": "I64", "size_t": "SIZE", "dw_lsn": "U64"}  # fmt: skip
 # Python code passes these structs as keyword arguments, so they need no record class.
-ARGUMENTS = re.compile(r"options$|^dw_(coordinator|master_key|range|bounds|callbacks|relay|completion)$")
+ARGUMENTS = re.compile(r"options$|^dw_(coordinator|master_key|range|bounds|callbacks|relay|completion|operation|element|result)$")
 # These structs appear in Python as one value: its type, and the wrapper that converts it.
 PLAIN = {
     "dw_bytes": ("bytes", 'Only("data", {})'),
@@ -75,10 +75,16 @@ def count_of(field: Declaration, names: list[str]) -> str | None:
     return next((candidate for candidate in candidates if candidate in names), None)
 
 
+def class_name(name: str) -> str:
+    return name[3:].title().replace("_", "")
+
+
 class Api:
     def __init__(self) -> None:
         self.constants: dict[str, int] = {}
         self.integers = dict(INTEGERS)
+        self.enumerations: dict[str, str] = {}  # the Python type of each named enum
+        self.constant_types: dict[str, str] = {}
         self.bodies: dict[str, str] = {}  # of structs
         self.callbacks: dict[str, Declaration] = {}
         self.python_types: dict[str, str] = {}  # of the structs that have been written
@@ -97,8 +103,11 @@ class Api:
         text = " ".join(re.sub(r"^#.*", "", text, flags=re.M).split())
         for body, name in re.findall(r"enum (?:\w+ )?\{(.*?)\} ?(\w*);", text):
             self.integers[name], value = "ENUM", -1
+            if name:
+                self.enumerations[name] = class_name(name)
             for member, _, given in (item.partition("=") for item in body.split(",") if item.strip()):
                 self.constants[member.strip()] = value = self.evaluate(given.strip()) if given else value + 1
+                self.constant_types[member.strip()] = self.enumerations.get(name, "")
         for body, name in re.findall(r"typedef struct (?:\w+ )?\{((?:[^{}]|\{[^{}]*\})*)\} (\w+);", text):
             for whole, inner, field in re.findall(r"(struct \{([^{}]*)\}) (\w+)", body):
                 self.bodies[f"{name}_{field}"] = inner
@@ -130,6 +139,8 @@ class Api:
             return f"Pointer({kind})", f"list[{python}]" if counted else f"{python} | None"
         if d.base in self.bodies:
             return d.base, self.struct(d.base)
+        if d.base in self.enumerations:
+            return "ENUM", f"constants.{self.enumerations[d.base]}"
         return ("DOUBLE", "float") if d.base == "double" else (self.integers[d.base], "int")
 
     def parameter(self, d: Declaration) -> str:
@@ -155,7 +166,7 @@ class Api:
             attribute = field.name + "_" * keyword.iskeyword(field.name)
             layout += f'    {attribute}=Counted({kind}, "{count}"),\n' if count else f"    {attribute}={kind},\n"
             annotations += f"    {attribute}: {python}\n" * (field.name != "reserved")
-        python, wrapper = PLAIN.get(name, (name[3:].title().replace("_", ""), "{}"))
+        python, wrapper = PLAIN.get(name, (class_name(name), "{}"))
         has_record = name not in PLAIN and not ARGUMENTS.search(name)
         if has_record:
             self.records.append(f'@dataclass(frozen=True)\nclass {python}:\n    """{name}"""\n\n{annotations}')
@@ -167,6 +178,10 @@ class Api:
         kinds = ", ".join([self.result(result), *map(self.parameter, parameters(text))])
         return f'{name} = Function("{name}", {kinds.replace("BINARY, SIZE", "DATA")})'
 
+    def constant(self, name: str) -> str:
+        kind, value = self.constant_types.get(name), self.constants[name]
+        return f"{name[3:]} = {kind}({value})\n" if kind else f"{name[3:]} = {value}\n"
+
     def files(self) -> dict[str, str]:
         for name in self.bodies:
             self.struct(name)
@@ -174,9 +189,12 @@ class Api:
         used = sorted(set(re.findall(r"\b(?<!records\.)[A-Z]\w+", declarations)))
         return {
             "constants.py": f'"""The constants of the C API, without the prefix DW_.\n\n{NOTICE}\n"""\n\n'
-            + "".join(f"{name[3:]} = {value}\n" for name, value in self.constants.items()),
+            + "from typing import NewType\n\n# The enums. Their values are plain integers, but a type checker tells them apart.\n"
+            + "".join(f'{kind} = NewType("{kind}", int)\n' for kind in self.enumerations.values())
+            + "\n"
+            + "".join(map(self.constant, self.constants)),
             "records.py": f'"""The results of calls. Each class copies a C struct, whose header explains the fields.\n\n{NOTICE}\n"""\n\n'
-            + "from __future__ import annotations\n\nfrom dataclasses import dataclass\n\n\n"
+            + "from __future__ import annotations\n\nfrom dataclasses import dataclass\n\nfrom . import constants\n\n\n"
             + "\n\n".join(self.records),
             "_c.py": f'"""The structs and functions of the C API.\n\n{NOTICE}\n"""\n\nfrom . import records\n'
             + f"from ._marshal import {', '.join(used)}\n\n{declarations}\n",

@@ -1,7 +1,7 @@
 """The build backend that pyproject.toml names (PEP 517). It needs no other Python package, so pip works offline.
 
-A wheel holds the Python files, the compiled fast_get.c, and one library. CMake builds the library and follows CC, CFLAGS,
-CMAKE_ARGS and CMAKE_BUILD_PARALLEL_LEVEL. If DABBAWAL_PREBUILT names a library that was built from these sources, the
+A wheel holds the Python files, their type stubs, the compiled fast_calls.c, and one library. CMake builds the library and follows
+CC, CFLAGS, CMAKE_ARGS and CMAKE_BUILD_PARALLEL_LEVEL. If DABBAWAL_PREBUILT names a library that was built from these sources, the
 wheel takes that one instead.
 """
 
@@ -20,6 +20,8 @@ import tarfile
 import tempfile
 import zipfile
 from pathlib import Path
+
+import stubs
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -59,10 +61,10 @@ def _build_library(build: Path) -> Path:
     return build / ("libdabbawal-server.so" if server else "libdabbawal.so")
 
 
-def _build_fast_get(build: Path) -> Path:
-    module = build / f"_fast_get{sysconfig.get_config_var('EXT_SUFFIX')}"
+def _build_fast_calls(build: Path) -> Path:
+    module = build / f"_fast_calls{sysconfig.get_config_var('EXT_SUFFIX')}"
     includes = [f"-I{ROOT}/engine/include", f"-I{sysconfig.get_path('include')}"]
-    _run(*_words("CC", "cc"), "-O2", "-shared", "-fPIC", *_words("CFLAGS"), *includes, HERE / "fast_get.c", "-o", module)
+    _run(*_words("CC", "cc"), "-O2", "-shared", "-fPIC", *_words("CFLAGS"), *includes, HERE / "fast_calls.c", "-o", module)
     return module
 
 
@@ -70,8 +72,9 @@ def build_wheel(wheel_directory: str, config_settings: object = None, metadata_d
     python = f"cp{sys.version_info.major}{sys.version_info.minor}"
     tag = f"{python}-{python}{sys.abiflags}-{re.sub(r'[-.]', '_', sysconfig.get_platform())}"
     files = {f"dabbawal/{path.name}": path.read_bytes() for path in sorted((HERE / "dabbawal").iterdir()) if path.is_file()}
+    files |= {f"dabbawal/{name}": text.encode() for name, text in stubs.files().items()}
     with tempfile.TemporaryDirectory(prefix="dabbawal-wheel-") as build:
-        module = _build_fast_get(Path(build))
+        module = _build_fast_calls(Path(build))
         files[f"dabbawal/{module.name}"] = module.read_bytes()
         files["dabbawal/libdabbawal.so"] = _build_library(Path(build)).read_bytes()
     info = f"{NAME}.dist-info"

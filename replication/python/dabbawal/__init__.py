@@ -30,6 +30,8 @@ from .engine import restore as restore
 from .errors import *
 from .errors import Invalid as Invalid
 from .feed import Feed as Feed
+from .operations import StreamEntry as StreamEntry
+from .records import StreamId as StreamId
 from .two_phase import Remote as Remote
 from .two_phase import commit_across as commit_across
 from .two_phase import recover_across as recover_across

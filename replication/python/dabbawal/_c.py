@@ -648,6 +648,39 @@ dw_merge_conflict = Struct(
     versions=Counted(Pointer(dw_merge_version), "count"),
     count=SIZE,
 )
+dw_element = Struct(
+    dict,
+    name=dw_bytes,
+    value=dw_bytes,
+    score=DOUBLE,
+    id=dw_stream_id,
+    deliveries=U64,
+)
+dw_operation = Struct(
+    dict,
+    kind=ENUM,
+    reverse=INT,
+    key=dw_bytes,
+    elements=Counted(Pointer(dw_element), "element_count"),
+    element_count=SIZE,
+    start=I64,
+    stop=I64,
+    limit=U64,
+    min=DOUBLE,
+    max=DOUBLE,
+    id=dw_stream_id,
+    group=dw_bytes,
+    consumer=dw_bytes,
+    ms=U64,
+    reserved=Array(U64, 4),
+)
+dw_result = Struct(
+    dict,
+    count=U64,
+    id=dw_stream_id,
+    elements=Counted(Pointer(dw_element), "element_count"),
+    element_count=SIZE,
+)
 dw_policy = Struct(
     records.Policy,
     kind=ENUM,
@@ -955,6 +988,11 @@ dw_conflict_get = Function("dw_conflict_get", INT, ADDRESS, U64, Callback(INT, A
 dw_conflict_restore = Function("dw_conflict_restore", INT, ADDRESS, Pointer(dw_write_options), U64, Output(U64))
 dw_merge_shares = Function("dw_merge_shares", INT, ADDRESS, U32, DATA, Output(dw_share), Output(SIZE))
 dw_merge_set_resolver = Function("dw_merge_set_resolver", INT, ADDRESS, Callback(INT, ADDRESS, Pointer(dw_merge_conflict), Output(dw_merge_version)), ADDRESS)
+dw_result_release = Function("dw_result_release", VOID, Output(dw_result))
+dw_query = Function("dw_query", INT, ADDRESS, Pointer(dw_read_options), Pointer(dw_operation), Output(dw_result))
+dw_snapshot_query = Function("dw_snapshot_query", INT, ADDRESS, Pointer(dw_operation), Output(dw_result))
+dw_operate = Function("dw_operate", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), Pointer(dw_operation), Output(dw_result), Output(U64))
+dw_txn_operate = Function("dw_txn_operate", INT, ADDRESS, Pointer(dw_operation), Output(dw_result))
 dw_policy_set = Function("dw_policy_set", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_policy))
 dw_policy_remove = Function("dw_policy_remove", INT, ADDRESS, Pointer(dw_write_options), ENUM, DATA)
 dw_policy_list = Function("dw_policy_list", INT, ADDRESS, Output(dw_policy), SIZE, Output(SIZE))

@@ -21,14 +21,9 @@ from typing import Any, TypeVar
 
 from . import _c
 from ._calls import check, check_change, fetch, fetch_list, in_thread, write
-from ._marshal import Function
+from ._marshal import Function, compiled
 from ._relay import CallbackThread, Relay
 from .errors import Closed, Error, Invalid
-
-try:
-    from ._fast_get import Reader  # type: ignore[import]
-except ImportError:  # only a wheel has the compiled module
-    Reader = None
 
 N = TypeVar("N", bound="Node")
 C = TypeVar("C", bound="Child")
@@ -84,9 +79,8 @@ class Node(_Owner):
             finally:
                 self._raw = raw.value
             _open_nodes[id(self)] = self
-            if Reader:
-                get, release = (ctypes.cast(f.raw, ctypes.c_void_p).value for f in (_c.dw_get, _c.dw_value_release))
-                self._reader = Reader(self._raw, get, release)
+            if compiled:
+                self._reader = compiled.Reader(self._raw)
                 self._fast_get = self._reader.get
 
     def _guard(self) -> Any:

@@ -38,6 +38,18 @@ def _load() -> ctypes.CDLL:
 library = _load()  # a CDLL releases the GIL during each call
 
 
+def _load_compiled() -> Any:
+    try:
+        from . import _fast_calls  # type: ignore[attr-defined]
+    except ImportError:  # only a wheel has the compiled module
+        return None
+    _fast_calls.bind(lambda name: ctypes.cast(library[name], ctypes.c_void_p).value)
+    return _fast_calls
+
+
+compiled = _load_compiled()
+
+
 def to_bytes(data: Data) -> bytes:
     if isinstance(data, bytes):
         return data

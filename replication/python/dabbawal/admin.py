@@ -15,6 +15,7 @@ from . import _c, constants, records
 from ._calls import check, read_options, with_progress, write
 from ._handles import Node
 from ._marshal import SIZE, Data, Function, decode
+from ._options import PolicyOption, PromoteOption, ReadOption, WriteOption
 from ._relay import Relay
 from .errors import Closed
 
@@ -60,7 +61,7 @@ class Administration(Node):
 
     # ---- roles and life cycle
 
-    def promote(self, **options: int) -> None:
+    def promote(self, **options: PromoteOption) -> None:
         self._do(_c.dw_promote, options)
 
     def follow(self, primary: Data | None) -> None:
@@ -69,7 +70,7 @@ class Administration(Node):
     def rejoin(self, primary: Data | None = None) -> None:
         self._do(_c.dw_rejoin, primary)
 
-    def hold_at(self, kind: int, at: int = 0, at_once: bool = False) -> None:
+    def hold_at(self, kind: constants.HoldKind, at: int = 0, at_once: bool = False) -> None:
         """Stops a delayed follower at a point. HOLD_NONE releases it."""
         self._do(_c.dw_hold_at, {"kind": kind, "at": at, "at_once": at_once})
 
@@ -138,11 +139,13 @@ class Administration(Node):
 
     # ---- policies
 
-    def policy_set(self, name: Data, kind: int = constants.POLICY_PREFIX, how: dict[str, int] | None = None, **fields: int) -> None:
+    def policy_set(
+        self, name: Data, kind: constants.PolicyKind = constants.POLICY_PREFIX, how: dict[str, int] | None = None, **fields: PolicyOption
+    ) -> None:
         """Creates or replaces a policy with the given fields of dw_policy, such as mode=SYNC."""
         self._change_with(_c.dw_policy_set, how, {"kind": kind, "name": name, **fields})
 
-    def policy_remove(self, name: Data, kind: int = constants.POLICY_PREFIX, **how: int) -> None:
+    def policy_remove(self, name: Data, kind: constants.PolicyKind = constants.POLICY_PREFIX, **how: WriteOption) -> None:
         self._change_with(_c.dw_policy_remove, how, kind, name)
 
     def policy_list(self) -> list[records.Policy]:
@@ -153,7 +156,7 @@ class Administration(Node):
 
     # ---- encryption, residency and erasure
 
-    def keys_change(self, change: int) -> None:
+    def keys_change(self, change: constants.KeyChange) -> None:
         """Enables encryption or rotates a key: KEYS_ENABLE, KEYS_ROTATE_DATA or KEYS_ROTATE_MASTER."""
         self._change(_c.dw_keys_change, change)
 
@@ -163,10 +166,10 @@ class Administration(Node):
         keys = self._list(_c.dw_keys_list, master_id)
         return master_id.value, keys
 
-    def residency_set(self, name: Data, regions: Data, kind: int = constants.RESIDENCY_RULE, **how: int) -> None:
+    def residency_set(self, name: Data, regions: Data, kind: constants.ResidencyKind = constants.RESIDENCY_RULE, **how: WriteOption) -> None:
         self._change_with(_c.dw_residency_set, how, kind, name, regions)
 
-    def residency_remove(self, name: Data, kind: int = constants.RESIDENCY_RULE, **how: int) -> None:
+    def residency_remove(self, name: Data, kind: constants.ResidencyKind = constants.RESIDENCY_RULE, **how: WriteOption) -> None:
         self._change_with(_c.dw_residency_remove, how, kind, name)
 
     def residency_list(self) -> list[records.Residency]:
@@ -175,10 +178,10 @@ class Administration(Node):
     def residency_copies(self) -> list[records.Copy]:
         return self._visit(_c.dw_residency_copies)
 
-    def residency_forget(self, cluster: Data, **how: int) -> None:
+    def residency_forget(self, cluster: Data, **how: WriteOption) -> None:
         self._change_with(_c.dw_residency_forget, how, cluster)
 
-    def erase(self, key: Data, *, prefix: bool = False, **how: int) -> records.Erasure:
+    def erase(self, key: Data, *, prefix: bool = False, **how: WriteOption) -> records.Erasure:
         """Deletes a key, or all keys with a prefix, and starts to remove them from all files."""
         erasure = _c.dw_erasure.ctype()
         check(self._call(_c.dw_erase, self._write_options(how), key, constants.ERASE_PREFIX if prefix else 0, erasure), erasure.lsn)
@@ -204,16 +207,16 @@ class Administration(Node):
         """Pulls the changes of another cluster. The options include prefixes, which is a list."""
         self._change_with(_c.dw_link_add, how, name, {"remotes": remotes, **options})
 
-    def link_pause(self, name: Data, **how: int) -> None:
+    def link_pause(self, name: Data, **how: WriteOption) -> None:
         self._change_with(_c.dw_link_pause, how, name)
 
-    def link_resume(self, name: Data, **how: int) -> None:
+    def link_resume(self, name: Data, **how: WriteOption) -> None:
         self._change_with(_c.dw_link_resume, how, name)
 
-    def link_remove(self, name: Data, **how: int) -> None:
+    def link_remove(self, name: Data, **how: WriteOption) -> None:
         self._change_with(_c.dw_link_remove, how, name)
 
-    def link_list(self, **how: int) -> list[records.Link]:
+    def link_list(self, **how: ReadOption) -> list[records.Link]:
         return self._list(_c.dw_link_list, read_options(how))
 
     def merge_set_name(self, name: Data) -> None:
@@ -284,5 +287,5 @@ class Administration(Node):
     def conflict_get(self, conflict_id: int) -> records.Conflict:
         return self._visit(_c.dw_conflict_get, conflict_id)[0]
 
-    def conflict_restore(self, conflict_id: int, **how: int) -> int:
+    def conflict_restore(self, conflict_id: int, **how: WriteOption) -> int:
         return self._write(_c.dw_conflict_restore, how, conflict_id)

@@ -9,8 +9,10 @@ from typing import Any
 
 from . import _c, records
 from ._calls import added, check, fetch
-from ._marshal import I64, Data, Function, to_bytes
+from ._marshal import I64, Data, Function, compiled, to_bytes
 from .errors import Invalid, NoMemory
+
+_ENDED = "this batch has ended with its with statement; begin a new one"
 
 
 def make_token() -> bytes:
@@ -40,7 +42,9 @@ class Batch:
     added: tuple[int, ...] = ()  # set after the write: the counter values that the first 16 add() calls produced
 
     def __init__(self, token: Data | None = None) -> None:
-        self._operations: list[tuple[Function, tuple[Any, ...]]] = []
+        # Each is (key, value) for a put, (key, None) for a delete, or else (function, arguments).
+        self._operations: list[tuple[Any, Any]] = []
+        self._has_counters = False
         self._ended = False
         if token is not None:
             self._append(_c.dw_batch_token, token_bytes(token))
@@ -55,14 +59,18 @@ class Batch:
 
     def _append(self, function: Function, first: Data, *rest: Any) -> None:
         if self._ended:
-            raise Invalid("this batch has ended with its with statement; begin a new one")
+            raise Invalid(_ENDED)
         self._operations.append((function, (to_bytes(first), *rest)))
 
     def __setitem__(self, key: Data, value: Data) -> None:
-        self._append(_c.dw_batch_put, key, to_bytes(value))
+        if self._ended:
+            raise Invalid(_ENDED)
+        self._operations.append((key if type(key) is bytes else to_bytes(key), value if type(value) is bytes else to_bytes(value)))
 
     def __delitem__(self, key: Data) -> None:
-        self._append(_c.dw_batch_delete, key)
+        if self._ended:
+            raise Invalid(_ENDED)
+        self._operations.append((to_bytes(key), None))
 
     def put_for(self, key: Data, value: Data, life_ms: int) -> None:
         """Sets a key that expires life_ms milliseconds after the commit."""
@@ -75,6 +83,7 @@ class Batch:
     def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None) -> None:
         """Adds delta to a counter, like Engine.add."""
         self._append(_c.dw_batch_add, key, delta, bounds(least, most))
+        self._has_counters = True
 
     def if_absent(self, key: Data) -> None:
         self._append(_c.dw_batch_if_absent, key)
@@ -90,8 +99,16 @@ class Batch:
         self._append(_c.dw_batch_if_unchanged, key, point)
 
     def _copy_to(self, raw: int) -> None:
-        for function, arguments in self._operations:
-            check(function(raw, *arguments))
+        index = 0
+        while index < len(self._operations):
+            first, rest = self._operations[index]
+            if isinstance(first, Function):
+                rc, index = first(raw, *rest), index + 1
+            elif compiled:
+                rc, index = compiled.fill_batch(raw, self._operations, index)
+            else:
+                rc, index = _c.dw_batch_delete(raw, first) if rest is None else _c.dw_batch_put(raw, first, rest), index + 1
+            check(rc)
 
     @contextlib.contextmanager
     def _native(self) -> Iterator[int]:
@@ -106,6 +123,6 @@ class Batch:
 
     def _written(self, lsn: int, counters: tuple[int, ...] | None = None) -> int:
         self.lsn = lsn
-        if any(function is _c.dw_batch_add for function, _ in self._operations):
+        if self._has_counters:
             self.added = added() if counters is None else counters
         return lsn

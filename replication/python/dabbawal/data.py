@@ -8,18 +8,21 @@ import itertools
 import random
 import time
 from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast, overload
 
 from . import _asyncio, _c, constants, records
 from ._calls import check, has_run, read_options, take
 from ._handles import Node
-from ._marshal import Data, Function, to_bytes, to_list
+from ._marshal import Data, Function, compiled, to_bytes, to_list
+from ._options import ReadOption, WriteOption
 from .batch import Batch, bounds, token_bytes
 from .errors import Conflict, NotFound, WrongType
+from .operations import Name, Operations, Result, take_result
 from .views import Cursor, Records, Snapshot, Transaction, exists, key_range, walk
 
 T = TypeVar("T")
 _MISSING: Any = object()
+_NONE: Any = None  # a default that is not a valid value
 _jitter = random.Random()  # the program may have seeded the shared generator
 
 
@@ -40,28 +43,28 @@ class _Values(ValuesView[bytes]):
         return any(value == other for other in self)
 
 
-class Store(Node, MutableMapping[Any, Any]):
+class Store(Node, Operations, MutableMapping[Any, Any]):
     """`how` stands for the fields of dw_write_options or dw_read_options. A write returns its log sequence number (LSN)."""
 
     # ---- writing
 
-    def put(self, key: Data, value: Data, **how: int) -> int:
+    def put(self, key: Data, value: Data, **how: WriteOption) -> int:
         return self._write(_c.dw_put, how, key, value)
 
-    def put_for(self, key: Data, value: Data, life_ms: int, **how: int) -> int:
+    def put_for(self, key: Data, value: Data, life_ms: int, **how: WriteOption) -> int:
         """Like put, but the key expires after life_ms milliseconds."""
         return self._write(_c.dw_put_for, how, key, value, life_ms)
 
-    def delete(self, key: Data, **how: int) -> int:
+    def delete(self, key: Data, **how: WriteOption) -> int:
         """Deletes a key. Deleting a missing key is not an error."""
         return self._write(_c.dw_delete, how, key)
 
-    def write(self, batch: Batch, **how: int) -> int:
+    def write(self, batch: Batch, **how: WriteOption) -> int:
         with batch._native() as raw:
             return batch._written(self._write(_c.dw_write, how, raw))
 
     @contextlib.contextmanager
-    def batch(self, token: Data | None = None, **how: int) -> Iterator[Batch]:
+    def batch(self, token: Data | None = None, **how: WriteOption) -> Iterator[Batch]:
         """Yields a Batch and writes it when the with statement ends. If the body raises an exception, nothing is written."""
         batch = Batch(token)
         try:
@@ -70,23 +73,23 @@ class Store(Node, MutableMapping[Any, Any]):
             batch._ended = True
         self.write(batch, **how)
 
-    async def write_async(self, batch: Batch, **how: int) -> int:
+    async def write_async(self, batch: Batch, **how: WriteOption) -> int:
         """Like write, but it does not block the event loop. Cancelling the task does not undo a write that was accepted."""
         with batch._native() as raw:
             result = await _asyncio.submit(self, how, lambda options, *callback: self._call(_c.dw_write_try, options, raw, *callback))
             return batch._written(*result)
 
-    async def put_async(self, key: Data, value: Data, **how: int) -> int:
+    async def put_async(self, key: Data, value: Data, **how: WriteOption) -> int:
         batch = Batch()
         batch[key] = value
         return await self.write_async(batch, **how)
 
-    async def delete_async(self, key: Data, **how: int) -> int:
+    async def delete_async(self, key: Data, **how: WriteOption) -> int:
         batch = Batch()
         del batch[key]
         return await self.write_async(batch, **how)
 
-    def wait(self, lsn: int, **how: int) -> None:
+    def wait(self, lsn: int, **how: WriteOption) -> None:
         """Waits until the write with this LSN is committed and has been applied on this node."""
         rc = self._call(_c.dw_wait, lsn, self._write_options(how))
         check(rc, 0 if rc in (constants.NOT_FOUND, constants.INVALID) else lsn)
@@ -101,7 +104,7 @@ class Store(Node, MutableMapping[Any, Any]):
 
     # ---- counters, reservations and tokens
 
-    def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None, **how: int) -> int:
+    def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None, **how: WriteOption) -> int:
         """Adds delta to a counter, which is stored as decimal text, and returns the new value.
 
         Raises Conflict if the new value would be less than `least` or greater than `most`.
@@ -110,20 +113,20 @@ class Store(Node, MutableMapping[Any, Any]):
         self._write(_c.dw_add, how, key, delta, bounds(least, most), value)
         return value.value
 
-    def reserve(self, reservation: Data, key: Data, amount: int, hold_ms: int, **how: int) -> int:
+    def reserve(self, reservation: Data, key: Data, amount: int, hold_ms: int, **how: WriteOption) -> int:
         """Subtracts amount from a counter. The amount is returned after hold_ms milliseconds unless confirm is called first.
 
         `reservation` is a new token that identifies the reservation. reserve, confirm and cancel are safe to retry.
         """
         return self._write(_c.dw_reserve, how, token_bytes(reservation), key, amount, hold_ms)
 
-    def confirm(self, reservation: Data, **how: int) -> int:
+    def confirm(self, reservation: Data, **how: WriteOption) -> int:
         return self._write(_c.dw_confirm, how, token_bytes(reservation))
 
-    def cancel(self, reservation: Data, **how: int) -> int:
+    def cancel(self, reservation: Data, **how: WriteOption) -> int:
         return self._write(_c.dw_cancel, how, token_bytes(reservation))
 
-    def outcome(self, token: Data, **how: int) -> int | None:
+    def outcome(self, token: Data, **how: WriteOption) -> int | None:
         """Returns the LSN of the write with this token, or None if that write did not happen and never will."""
         try:
             return self._write(_c.dw_outcome, how, token_bytes(token))
@@ -132,7 +135,11 @@ class Store(Node, MutableMapping[Any, Any]):
 
     # ---- reading
 
-    def get(self, key: Data, default: Any = None, **how: int) -> Any:
+    @overload  # type: ignore[override]
+    def get(self, key: Data, default: None = None, **how: ReadOption) -> bytes | None: ...
+    @overload
+    def get(self, key: Data, default: T, **how: ReadOption) -> bytes | T: ...
+    def get(self, key: Data, default: Any = None, **how: ReadOption) -> Any:
         """Returns a key's value as bytes, or `default`. max_staleness_ms selects BOUNDED, and min_lsn selects SESSION."""
         if not how and (value := self._fast_get(key, default)) is not NotImplemented:
             return value
@@ -141,15 +148,23 @@ class Store(Node, MutableMapping[Any, Any]):
         except NotFound:
             return default
 
-    def get_many(self, keys: Iterable[Data], **how: int) -> list[bytes | None]:
+    def get_many(self, keys: Iterable[Data], **how: ReadOption) -> list[bytes | None]:
         """Reads several keys from one snapshot. The result has None for each missing key."""
-        names = [to_bytes(key) for key in to_list(keys)]
+        names, options = tuple(to_list(keys)), _c.dw_read_options.to_c(read_options(how) or {})
+        with self._guard():
+            found = compiled and compiled.get_many(self._handle, ctypes.addressof(options), names)
+            rc, values, collection = found or self._get_many(options, [to_bytes(name) for name in names])
+        check(rc)
+        if collection < len(names):
+            raise WrongType(f"the key {to_bytes(names[collection])!r} holds a collection, not a string")
+        return cast("list[bytes | None]", values)
+
+    def _get_many(self, options: Any, names: list[bytes]) -> tuple[int, list[bytes | None], int]:
+        """Returns the code, the values, and the index of the first collection or of the end."""
         values, codes = (_c.dw_value.ctype * len(names))(), (ctypes.c_int * len(names))()
-        self._do(_c.dw_get_many, read_options(how), len(names), names, [len(name) for name in names], values, codes)
-        results = [None if codes[i] else take(value) for i, value in enumerate(values)]
-        if constants.WRONG_TYPE in codes:
-            raise WrongType(f"the key {names[codes[:].index(constants.WRONG_TYPE)]!r} holds a collection, not a string")
-        return results
+        if rc := self._call(_c.dw_get_many, options, len(names), names, [len(name) for name in names], values, codes):
+            return rc, [], 0
+        return rc, [None if codes[i] else take(value) for i, value in enumerate(values)], [*codes, constants.WRONG_TYPE].index(constants.WRONG_TYPE)
 
     def _read(self, function: Function, how: dict[str, int], key: Data, *arguments: Any) -> Any:
         try:
@@ -157,12 +172,12 @@ class Store(Node, MutableMapping[Any, Any]):
         except NotFound:  # a KeyError carries the key
             raise NotFound(key) from None
 
-    def get_into(self, key: Data, buffer: bytearray | memoryview, **how: int) -> int:
+    def get_into(self, key: Data, buffer: bytearray | memoryview, **how: ReadOption) -> int:
         """Copies as much of a value as fits into a buffer, and returns the value's whole length. Raises NotFound."""
         target = (ctypes.c_char * memoryview(buffer).nbytes).from_buffer(buffer)
         return int(self._read(_c.dw_get_into, how, key, target, len(target)))
 
-    def get_at(self, key: Data, **how: int) -> tuple[bytes | None, records.Point]:
+    def get_at(self, key: Data, **how: ReadOption) -> tuple[bytes | None, records.Point]:
         """Returns a key's value or None, and the point of the read for Batch.if_unchanged."""
         value, point = _c.dw_value.ctype(), _c.dw_point.ctype()
         rc = self._call(_c.dw_get_at, read_options(how), key, value, point)
@@ -170,7 +185,7 @@ class Store(Node, MutableMapping[Any, Any]):
             check(rc)
         return None if rc else take(value), _c.dw_point.from_c(point)
 
-    def deadline(self, key: Data, **how: int) -> int | None:
+    def deadline(self, key: Data, **how: ReadOption) -> int | None:
         """Returns the key's expiry time in Unix milliseconds, or None if the key does not expire. Raises NotFound."""
         return int(self._read(_c.dw_get_deadline, how, key, None)) or None
 
@@ -178,29 +193,29 @@ class Store(Node, MutableMapping[Any, Any]):
         """Returns the cluster's time, by which keys expire."""
         return int(self._call(_c.dw_now_ms))
 
-    def cursor(self, start: Data | None = None, end: Data | None = None, **how: int) -> Cursor:
+    def cursor(self, start: Data | None = None, end: Data | None = None, **how: ReadOption) -> Cursor:
         return Cursor(self, lambda out: self._call(_c.dw_iter_create_range, read_options(how), key_range(start, end), out))
 
-    def prefix(self, start: Data, *, reverse: bool = False, **how: int) -> Records:
+    def prefix(self, start: Data, *, reverse: bool = False, **how: ReadOption) -> Records:
         """Yields (key, value) for each key with the prefix `start`, in byte order, from a snapshot taken when iteration begins."""
         prefix, options = to_bytes(start), read_options(how)
         return walk(lambda: Cursor(self, lambda out: self._call(_c.dw_iter_create_prefix, options, prefix, out)), reverse)
 
-    def range(self, start: Data | None = None, end: Data | None = None, *, reverse: bool = False, **how: int) -> Records:
+    def range(self, start: Data | None = None, end: Data | None = None, *, reverse: bool = False, **how: ReadOption) -> Records:
         """Like prefix, but for the keys from start (inclusive) to end (exclusive). None leaves that side unbounded."""
         keys, options = key_range(start, end), read_options(how)
         return walk(lambda: Cursor(self, lambda out: self._call(_c.dw_iter_create_range, options, keys, out)), reverse)
 
-    def snapshot(self, **how: int) -> Snapshot:
+    def snapshot(self, **how: ReadOption) -> Snapshot:
         return Snapshot(self, lambda out: self._call(_c.dw_snapshot_create, read_options(how), out))
 
     # ---- transactions
 
-    def transaction(self, **how: int) -> Transaction:
+    def transaction(self, **how: ReadOption) -> Transaction:
         """Begins a transaction with these read options. It is tried once; transact repeats one after a conflict."""
         return Transaction(self, lambda out: self._call(_c.dw_txn_begin, read_options(how), out))
 
-    def transact(self, function: Callable[[Transaction], T], **how: int) -> T:
+    def transact(self, function: Callable[[Transaction], T], **how: WriteOption) -> T:
         """Calls function(transaction), commits its writes, and returns the function's result.
 
         The function is called again, until the timeout, if others have changed what it read or if it raises Conflict.
@@ -222,49 +237,33 @@ class Store(Node, MutableMapping[Any, Any]):
             time.sleep(_jitter.uniform(0, pause_s))
             pause_s = min(max(2 * pause_s, 0.0002), 0.05)
 
-    # ---- hashes and sets; their writes return the number of elements that were new or were removed
+    # ---- collections; operations.py has the other methods
 
-    def describe(self, key: Data, **how: int) -> records.KeyInfo:
+    def describe(self, key: Data, **how: ReadOption) -> records.KeyInfo:
         """Returns the type, size and expiry time of a key of any type. Raises NotFound."""
         info: records.KeyInfo = self._read(_c.dw_key_describe, how, key)
         return info
 
-    def _write_elements(self, function: Function, key: Data, elements: list[Any], token: Data | None, how: dict[str, int]) -> int:
-        count = ctypes.c_uint64()
-        self._write(function, how, None if token is None else token_bytes(token), key, elements, len(elements), count)
-        return count.value
+    def _query(self, how: dict[str, Any], kind: int, key: Data, **members: Any) -> Result:
+        return take_result(lambda out: self._do(_c.dw_query, read_options(how), {"kind": kind, "key": key, **members}, out))
 
-    def hash_put(self, key: Data, fields: Mapping[Any, Data], token: Data | None = None, **how: int) -> int:
-        return self._write_elements(_c.dw_hash_put, key, [{"name": name, "value": value} for name, value in fields.items()], token, how)
+    def _operate(self, how: dict[str, Any], token: Data | None, kind: int, key: Data, **members: Any) -> Result:
+        checked = None if token is None else token_bytes(token)
+        return take_result(lambda out: self._write(_c.dw_operate, how, checked, {"kind": kind, "key": key, **members}, out))
 
-    def hash_delete(self, key: Data, names: Iterable[Data], token: Data | None = None, **how: int) -> int:
-        return self._write_elements(_c.dw_hash_delete, key, to_list(names), token, how)
+    # These two have C functions of their own, which are faster to call than dw_query.
 
-    def hash_get(self, key: Data, name: Data, default: Any = None, **how: int) -> Any:
+    def _field(self, how: dict[str, Any], key: Data, name: Data) -> bytes | None:
         try:
-            return self._fetch(_c.dw_hash_get, read_options(how), key, name)
+            return cast(bytes, self._fetch(_c.dw_hash_get, read_options(how), key, name))
         except NotFound:
-            return default
+            return None
 
-    def hash_items(self, key: Data, **how: int) -> dict[bytes, bytes]:
-        with self.snapshot(**how) as snapshot:
-            return snapshot.hash_items(key)
-
-    def set_add(self, key: Data, members: Iterable[Data], token: Data | None = None, **how: int) -> int:
-        return self._write_elements(_c.dw_set_add, key, to_list(members), token, how)
-
-    def set_remove(self, key: Data, members: Iterable[Data], token: Data | None = None, **how: int) -> int:
-        return self._write_elements(_c.dw_set_remove, key, to_list(members), token, how)
-
-    def set_contains(self, key: Data, member: Data, **how: int) -> bool:
+    def set_contains(self, key: Data, member: Data, **how: ReadOption) -> bool:
         rc = self._call(_c.dw_set_find, read_options(how), key, member)
         if rc != constants.NOT_FOUND:
             check(rc)
         return not rc
-
-    def set_members(self, key: Data, **how: int) -> set[bytes]:
-        with self.snapshot(**how) as snapshot:
-            return snapshot.set_members(key)
 
     # ---- the mapping interface; the inherited methods would not be atomic
 
@@ -298,13 +297,13 @@ class Store(Node, MutableMapping[Any, Any]):
     def values(self) -> ValuesView[bytes]:
         return _Values(self)
 
-    def update(self, other: Any = (), /, **more: Data) -> None:  # type: ignore[override]
+    def update(self, other: Mapping[Name, Data] | Iterable[tuple[Data, Data]] = (), /, **more: Data) -> None:  # type: ignore[override]
         """Writes all pairs in one commit. As with a dict, keyword arguments are keys, not options."""
         with self.batch() as batch:
-            for key, value in dict(other, **more).items():
+            for key, value in dict(cast(Any, other), **more).items():
                 batch[key] = value
 
-    def setdefault(self, key: Data, default: Any = None) -> bytes:
+    def setdefault(self, key: Data, default: Data = _NONE) -> bytes:  # type: ignore[override]
         def once(transaction: Transaction) -> bytes:
             if key not in transaction:
                 transaction[key] = default
@@ -312,6 +311,10 @@ class Store(Node, MutableMapping[Any, Any]):
 
         return self.transact(once)
 
+    @overload  # type: ignore[override]
+    def pop(self, key: Data) -> bytes: ...
+    @overload
+    def pop(self, key: Data, default: T) -> bytes | T: ...
     def pop(self, key: Data, default: Any = _MISSING) -> Any:
         def once(transaction: Transaction) -> Any:
             if default is not _MISSING and key not in transaction:

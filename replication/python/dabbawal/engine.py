@@ -8,12 +8,13 @@ import inspect
 import os
 import threading
 import traceback
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Union
 
-from . import _c, records
+from . import _c, _options, records
 from ._calls import check, has_run, in_thread, with_progress
 from ._marshal import Data, decode, to_bytes, to_list
+from ._options import COORDINATOR_FLAGS, KEY_FLAGS, LIVE_OPTIONS, EngineOption, LiveOption, RestoreOption, ServerOption
 from ._relay import Relay
 from .admin import Administration
 from .data import Store
@@ -22,12 +23,10 @@ from .feed import Feeds
 from .two_phase import Participant
 
 Path = Union[str, bytes, "os.PathLike[str]"]
+Flag = Union[int, Path, "Sequence[int | Path]", None]  # the value of a daemon's flag
 MasterKey = Union[dict[str, Any], Callable[[], Data], None]  # {"file": path}, {"command": text}, or a function that returns the key
 
 _RELAYED = ("log", "on_role_change", "on_primary", "may_follow")  # the engine's threads call these; the opening thread calls `cancel`
-_LIVE_OPTIONS = """mode ack durability ack_timeout_ms sync_interval_ms priority zstd_level retain_bytes retain_ms scrub_bytes_per_s
-    scrub_interval_ms token_ms token_bytes catch_up_bytes_per_s""".split()
-_UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def _master_key(source: MasterKey, open_relay: Callable[..., Relay]) -> Any:
@@ -64,25 +63,21 @@ class Engine(Store, Feeds, Administration, Participant):
     If the program drops an open engine, it is closed with a ResourceWarning.
 
     The options are the fields of dw_options. `coordinator` has the fields of dw_coordinator, and turns on automatic
-    failover. With read_only, the engine shows the directory as it is now, even while another process writes to it.
+    failover. `master_key` has those of dw_master_key. Each option can also be spelled as for a Server, such as
+    mode="sync", ack_timeout="5s" or listen=7400. With read_only, the engine shows the directory as it is now, even while
+    another process writes to it.
     """
 
-    def __init__(
-        self,
-        directory: Path,
-        *,
-        read_only: bool = False,
-        master_key: MasterKey = None,
-        coordinator: dict[str, Any] | None = None,
-        **options: Any,
-    ) -> None:
+    def __init__(self, directory: Path, *, read_only: bool = False, **options: EngineOption) -> None:
         super().__init__()
+        master_key = _options.take_struct(options, "master_key", KEY_FLAGS)
+        coordinator = _options.take_struct(options, "coordinator", COORDINATOR_FLAGS)
         path, size = os.fsencode(directory), _c.dw_options.size
         self._options = _c.dw_options.ctype()
         _c.dw_options_init_sized(self._options, size)
         with self._opening():
             key = _master_key((coordinator or {}).get("master_key", master_key), self._relay)
-            self._fill(_c.dw_options, self._options, options)
+            self._fill(_c.dw_options, self._options, _options.as_fields(options))
             if coordinator is not None:
                 if read_only:
                     raise Invalid("a read-only engine cannot use a coordinator")
@@ -122,11 +117,12 @@ class Engine(Store, Feeds, Administration, Participant):
         self._fill(_c.dw_coordinator, coordinator, _cancellable(options, interrupted))
         self._adopt(_c.dw_open_coordinated, path, self._options, _c.dw_options.size, coordinator, size)
 
-    def options_change(self, **options: int) -> None:
+    def options_change(self, **options: LiveOption) -> None:
         """Changes options of the running engine, all or none. dw_options_change lists those that can change."""
+        options = _options.as_fields(options)
         for name in options:
-            if name not in _LIVE_OPTIONS:
-                raise Invalid(f"{name} cannot change while the engine is open; these can: {', '.join(_LIVE_OPTIONS)}")
+            if name not in LIVE_OPTIONS:
+                raise Invalid(f"{name} cannot change while the engine is open; these can: {', '.join(LIVE_OPTIONS)}")
         with self._guard(), self._changing:
             changed = _c.dw_options.fill(_c.dw_options.ctype.from_buffer_copy(self._options), options)
             self._do(_c.dw_options_change, changed, _c.dw_options.size)
@@ -142,11 +138,13 @@ class Server(Engine):
     """An engine that also has everything of a daemon: the Redis port, the admin socket, the HTTP port and users.
 
     `flags` is a daemon's command line. A keyword argument is either a field of dw_server_options or another flag:
-    node_id=1 means --node-id 1, auto_rejoin=True means --auto-rejoin, and a list is joined with commas.
+    node_id=1 means --node-id 1, auto_rejoin=True means --auto-rejoin, and a list is joined with commas. Each option of
+    Engine that a daemon has can also be spelled as there, such as mode=SYNC or ack_timeout_ms=5000.
     """
 
-    def __init__(self, directory: Path | None = None, flags: Iterable[str] = (), **options: Any) -> None:
+    def __init__(self, directory: Path | None = None, flags: Iterable[str] = (), **options: ServerOption) -> None:
         Store.__init__(self)
+        options = _options.as_flags(options)
         own = {name: options.pop(name) for name in _c.dw_server_options.settable if name in options}
         words = [os.fsencode(flag) for flag in to_list(flags)]
         for name, value in {"data": directory, **options}.items():
@@ -166,9 +164,7 @@ class Server(Engine):
             in_thread(open_server)
 
     def _ack_timeout_ms(self) -> int:
-        text = str(self.setting("ack-timeout"))
-        unit = text.lstrip("0123456789")
-        return int(text.removesuffix(unit)) * _UNIT_MS[unit]
+        return _options.quantity("ack_timeout_ms", str(self.setting("ack-timeout")))
 
     def ports(self) -> tuple[int, int]:
         """Returns the Redis port and the HTTP port. A port that is not open is 0."""
@@ -187,7 +183,7 @@ class Server(Engine):
         """Changes a setting until the node stops, as CONFIG SET does. None goes back to the configured value."""
         self._do(_c.dw_server_set, name, value)
 
-    def options_change(self, **options: int) -> None:
+    def options_change(self, **options: LiveOption) -> None:
         raise Invalid("a Server has the settings of a daemon; change them with setting_change")
 
     def reload(self) -> None:
@@ -212,7 +208,7 @@ def restore(
     *,
     master_key: MasterKey = None,
     progress: Callable[[int, int, int], object] | None = None,
-    **options: Any,
+    **options: RestoreOption,
 ) -> records.RestoreResult:
     """Restores an archive into a new directory. The options are the fields of dw_restore_options, such as to_lsn."""
     result, size = _c.dw_restore_result.ctype(), _c.dw_restore_result.size

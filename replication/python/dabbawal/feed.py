@@ -5,12 +5,12 @@ from __future__ import annotations
 import ctypes
 import time
 from collections.abc import Iterator
-from typing import Any
 
 from . import _c, constants, records
 from ._calls import check, read_options
 from ._handles import Child, Node
 from ._marshal import U32, Data
+from ._options import FeedOption, ReadOption, WriteOption
 from .errors import NotFound
 
 _SLICE_MS = 100  # so that Ctrl-C and close() need not wait for the next change
@@ -53,19 +53,19 @@ class Feed(Child):
 
 
 class Feeds(Node):
-    def feed(self, position: str | None = None, *, read: dict[str, int] | None = None, **options: Any) -> Feed:
+    def feed(self, position: str | None = None, *, read: dict[str, int] | None = None, **options: FeedOption) -> Feed:
         """Opens a feed at a position, or at the present. The options are those of dw_feed_options, such as prefix."""
         options = {"from_": position, "read": read_options(read or {}) or {}, **options}
         return Feed(self, lambda out: self._call(_c.dw_feed_open, options, out))
 
-    def consumer_create(self, name: Data, position: str | None = None, retain_bytes: int = 0, snapshot: bool = False, **how: int) -> None:
+    def consumer_create(self, name: Data, position: str | None = None, retain_bytes: int = 0, snapshot: bool = False, **how: WriteOption) -> None:
         self._change_with(_c.dw_consumer_create, how, name, {"from_": position, "retain_bytes": retain_bytes, "snapshot": snapshot})
 
-    def consumer_ack(self, name: Data, position: str, **how: int) -> None:
+    def consumer_ack(self, name: Data, position: str, **how: WriteOption) -> None:
         self._change_with(_c.dw_consumer_ack, how, name, position)
 
-    def consumer_remove(self, name: Data, **how: int) -> None:
+    def consumer_remove(self, name: Data, **how: WriteOption) -> None:
         self._change_with(_c.dw_consumer_remove, how, name)
 
-    def consumer_list(self, **how: int) -> list[records.Consumer]:
+    def consumer_list(self, **how: ReadOption) -> list[records.Consumer]:
         return self._list(_c.dw_consumer_list, read_options(how))

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from . import constants
+
 
 @dataclass(frozen=True)
 class Point:
@@ -20,7 +22,7 @@ class Point:
 class Failover:
     """dw_failover"""
 
-    cause: int
+    cause: constants.FailoverCause
     forced: int
     wall_ms: int
     old_primary: int
@@ -39,8 +41,8 @@ class Failover:
 class RoleEvent:
     """dw_role_event"""
 
-    kind: int
-    role: int
+    kind: constants.RoleEventKind
+    role: constants.Role
     node_id: int
     epoch: int
     dropped: int
@@ -56,7 +58,7 @@ class RoleEvent:
 class Hold:
     """dw_hold"""
 
-    kind: int
+    kind: constants.HoldKind
     at_once: int
     at: int
 
@@ -68,7 +70,7 @@ class FollowerStatus:
     node_id: int
     region: str
     address: str
-    state: int
+    state: constants.PeerState
     received_lsn: int
     durable_lsn: int
     applied_lsn: int
@@ -84,7 +86,7 @@ class Member:
     """dw_member"""
 
     node_id: int
-    role: int
+    role: constants.Role
     priority: int
     client_address: str
     address: str
@@ -95,7 +97,7 @@ class Member:
 class Status:
     """dw_status"""
 
-    role: int
+    role: constants.Role
     node_id: int
     cluster_id: bytes
     region: str
@@ -103,8 +105,8 @@ class Status:
     promised_epoch: int
     promised_node: int
     fenced: int
-    mode: int
-    ack: int
+    mode: constants.Mode
+    ack: constants.Ack
     acks: int
     degraded: int
     degraded_commits: int
@@ -125,7 +127,7 @@ class Status:
     write_stalled: int
     failed: int
     stopping: int
-    primary_state: int
+    primary_state: constants.PeerState
     primary: str
     primary_node: int
     primary_client: str
@@ -158,13 +160,13 @@ class Status:
     expired_keys: int
     evicted_keys: int
     measured_bytes: int
-    tls: int
+    tls: constants.Tls
     tls_plain_links: int
     tls_days_left: int
     tls_refused: int
     tls_name: str
     tls_problem: str
-    archive_state: int
+    archive_state: constants.ArchiveState
     archive_behind: int
     archived_lsn: int
     archive_age_ms: int
@@ -231,7 +233,7 @@ class History:
     """dw_history"""
 
     unverified: int
-    gap: int
+    gap: constants.HistoryGap
     gap_epoch: int
     gap_lsn: int
     gap_ms: int
@@ -249,7 +251,7 @@ class Field:
 class KeyInfo:
     """dw_key_info"""
 
-    type: int
+    type: constants.Type
     count: int
     bytes: int
     deadline_ms: int
@@ -269,7 +271,7 @@ class Erasure:
     """dw_erasure"""
 
     id: str
-    state: int
+    state: constants.ErasureState
     prefix: int
     remote: int
     keys: int
@@ -311,7 +313,7 @@ class StreamId:
 class Change:
     """dw_change"""
 
-    kind: int
+    kind: constants.ChangeKind
     flags: int
     lsn: int
     time_ms: int
@@ -320,7 +322,7 @@ class Change:
     position: str | None
     database: int
     key: bytes
-    type: int
+    type: constants.Type
     operation: str
     deadline_ms: int
     value: bytes
@@ -379,9 +381,9 @@ class Link:
     prefix_count: int
     prefixes: list[bytes]
     bytes_per_s: int
-    priority: int
+    priority: constants.LinkPriority
     paused: int
-    state: int
+    state: constants.LinkState
     error: str
     remote_cluster: str
     remote_lsn: int
@@ -401,7 +403,7 @@ class MemberInfo:
 
     node_id: int
     incarnation: bytes
-    state: int
+    state: constants.MemberState
     priority: int
     name: str
     address: str
@@ -415,10 +417,10 @@ class Membership:
     """dw_membership"""
 
     version: int
-    mode: int
+    mode: constants.Mode
     acks: int
     ack_regions: int
-    on_region_loss: int
+    on_region_loss: constants.RegionLoss
     region_timeout_ms: int
     pending: int
     removed: int
@@ -440,7 +442,7 @@ class RegionInfo:
 class Regions:
     """dw_regions"""
 
-    protection: int
+    protection: constants.Protection
     blocked: int
     count: int
     region: list[RegionInfo]
@@ -532,16 +534,16 @@ class MergeConflict:
 class Policy:
     """dw_policy"""
 
-    kind: int
+    kind: constants.PolicyKind
     name_len: int
     name: bytes
-    mode: int
+    mode: constants.Mode
     acks: int
     ack_regions: int
-    read: int
+    read: constants.PolicyRead
     max_staleness_ms: int
     overload_staleness_ms: int
-    priority: int
+    priority: constants.PolicyPriority
     write_rate: int
     unprotected: int
 
@@ -551,7 +553,7 @@ class Prepared:
     """dw_prepared"""
 
     id: bytes
-    state: int
+    state: constants.TxnState
     flags: int
     restored: int
     prepared_ms: int
@@ -584,7 +586,7 @@ class Lock:
 class Residency:
     """dw_residency"""
 
-    kind: int
+    kind: constants.ResidencyKind
     name_len: int
     name: bytes
     regions: str
@@ -594,7 +596,7 @@ class Residency:
 class Copy:
     """dw_copy"""
 
-    kind: int
+    kind: constants.CopyKind
     node_id: int
     name: str
     prefix_len: int
@@ -618,5 +620,5 @@ class AcrossResult:
     """dw_across_result"""
 
     id: bytes
-    state: int
+    state: constants.TxnState
     decider: str

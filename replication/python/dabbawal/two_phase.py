@@ -12,6 +12,7 @@ from . import _c, constants, records
 from ._calls import check, check_change, error_for, read_options
 from ._handles import Child, Node
 from ._marshal import Data, Function, to_bytes
+from ._options import ReadOption, WriteOption
 from .batch import token_bytes
 from .errors import Invalid
 from .views import Transaction
@@ -112,27 +113,27 @@ class Participant(Node):
         """Returns the id for a new transaction that this cluster will decide."""
         return bytes(self._fetch(_c.dw_prepared_make_id))
 
-    def prepared_commit(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: int) -> int:
+    def prepared_commit(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: WriteOption) -> int:
         return self._write(_c.dw_prepared_commit, how, token_bytes(txn_id), _flags(accept_risk, force))
 
-    def prepared_abort(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: int) -> int:
+    def prepared_abort(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: WriteOption) -> int:
         return self._write(_c.dw_prepared_abort, how, token_bytes(txn_id), _flags(accept_risk, force))
 
-    def prepared_decision(self, txn_id: Data, decider: Data, *, accept_risk: bool = False, **how: int) -> int:
+    def prepared_decision(self, txn_id: Data, decider: Data, *, accept_risk: bool = False, **how: WriteOption) -> int:
         """Returns the decision, such as TXN_COMMITTED, and aborts the transaction if there is none."""
         return self._state(_c.dw_prepared_decision, how, token_bytes(txn_id), decider, _flags(accept_risk))
 
-    def prepared_confirm(self, txn_id: Data, decider: Data, participant: int, *, accept_risk: bool = False, **how: int) -> int:
+    def prepared_confirm(self, txn_id: Data, decider: Data, participant: int, *, accept_risk: bool = False, **how: WriteOption) -> int:
         return self._state(_c.dw_prepared_confirm, how, token_bytes(txn_id), decider, participant, _flags(accept_risk))
 
-    def prepared_forget(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: int) -> None:
+    def prepared_forget(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: WriteOption) -> None:
         self._change_with(_c.dw_prepared_forget, how, token_bytes(txn_id), _flags(accept_risk, force))
 
-    def prepared_list(self, **how: int) -> list[records.Prepared]:
+    def prepared_list(self, **how: ReadOption) -> list[records.Prepared]:
         return self._list(_c.dw_prepared_list, read_options(how))
 
-    def prepared_get(self, txn_id: Data, **how: int) -> records.Prepared:
+    def prepared_get(self, txn_id: Data, **how: ReadOption) -> records.Prepared:
         return self._fetch(_c.dw_prepared_get, read_options(how), token_bytes(txn_id))
 
-    def prepared_locks(self, txn_id: Data, **how: int) -> list[records.Lock]:
+    def prepared_locks(self, txn_id: Data, **how: ReadOption) -> list[records.Lock]:
         return self._visit(_c.dw_prepared_locks, read_options(how), token_bytes(txn_id))

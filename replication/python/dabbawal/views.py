@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import ctypes
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, TypeVar, overload
 
 from . import _asyncio, _c, constants, records
-from ._calls import check, fetch, write
+from ._calls import check, write
 from ._handles import Child
-from ._marshal import Data, Function, to_bytes
+from ._marshal import Data, Function, compiled, to_bytes
+from ._options import WriteOption
 from .batch import Batch, token_bytes
 from .errors import Invalid, NotFound, WrongType
+from .operations import Operations, Queries, Result, take_result
 
+T = TypeVar("T")
 Record = tuple[bytes, bytes]
 Records = Iterator[Record]
+
+_READ_AHEAD = 512  # the most records that a scan takes from C at once
 
 
 def key_range(start: Data | None, end: Data | None) -> dict[str, Data]:
@@ -35,6 +40,17 @@ class Cursor(Child):
                 return None
             key = ctypes.string_at(_c.dw_iter_key.raw(raw, size), size.value)
             return key, ctypes.string_at(_c.dw_iter_value.raw(raw, size), size.value)
+
+    def _move_many(self, reverse: bool, limit: int) -> list[Record]:
+        """Moves up to `limit` times, and returns the records. There are none only at the end."""
+        if not compiled:
+            record = self.prev() if reverse else self.next()
+            return [record] if record else []
+        with self._node._guard(), self._lock:
+            found: list[Record] = compiled.scan(self._handle, reverse, limit)
+            if not found:
+                check(_c.dw_iter_status(self._handle))
+            return found
 
     def first(self) -> Record | None:
         return self._move(_c.dw_iter_seek_first)
@@ -60,9 +76,9 @@ class Cursor(Child):
         """Returns the current key's expiry time in Unix milliseconds, or None if it does not expire."""
         return int(self._call(_c.dw_iter_deadline)) or None
 
-    def type(self) -> int:
+    def type(self) -> constants.Type:
         """Returns the current key's type, such as TYPE_HASH."""
-        return int(self._call(_c.dw_iter_type))
+        return constants.Type(self._call(_c.dw_iter_type))
 
     def point(self) -> records.Point:
         return _point(self._call(_c.dw_iter_point))
@@ -72,12 +88,14 @@ def _point(point: Any) -> records.Point:
     return records.Point(point.epoch, point.lsn)
 
 
-def walk(create: Callable[[], Cursor], reverse: bool) -> Records:
+def walk(create: Callable[[], Cursor], reverse: bool, read_ahead: int = _READ_AHEAD) -> Records:
+    """The parts grow from one record, so a loop that ends early reads at most twice as many as it uses."""
     with create() as cursor:
-        record = cursor.last() if reverse else cursor.first()
-        while record:
-            yield record
-            record = cursor.prev() if reverse else cursor.next()
+        first = cursor.last() if reverse else cursor.first()
+        part, limit = [first] if first else [], 1
+        while part:
+            yield from part
+            part, limit = cursor._move_many(reverse, limit), min(2 * limit, read_ahead)
 
 
 def exists(get: Callable[[Data], Any], key: Data) -> bool:
@@ -87,10 +105,21 @@ def exists(get: Callable[[Data], Any], key: Data) -> bool:
         return True
 
 
-class _View(Child):
+class _View(Child, Queries):
     _get: Function
     _iterate: Function
+    _run: Function
+    _read_ahead = _READ_AHEAD
 
+    def _query(self, how: dict[str, Any], kind: int, key: Data, **members: Any) -> Result:
+        if how:
+            raise TypeError(f"{', '.join(how)} applies to a whole {type(self).__name__.lower()}, not to one of its operations")
+        return take_result(lambda out: check(self._call(self._run, {"kind": kind, "key": key, **members}, out)))
+
+    @overload
+    def get(self, key: Data, default: None = None) -> bytes | None: ...
+    @overload
+    def get(self, key: Data, default: T) -> bytes | T: ...
     def get(self, key: Data, default: Any = None) -> Any:
         try:
             return self._fetch(self._get, key)
@@ -115,13 +144,13 @@ class _View(Child):
     def range(self, start: Data | None = None, end: Data | None = None, *, reverse: bool = False) -> Records:
         """Iterates over a key range, like Engine.range."""
         keys = key_range(start, end)  # the caller may change its buffers before the iteration begins
-        return walk(lambda: self.cursor(keys.get("from_"), keys.get("to")), reverse)
+        return walk(lambda: self.cursor(keys.get("from_"), keys.get("to")), reverse, self._read_ahead)
 
 
 class Snapshot(_View):
     """The data at one LSN. Close it soon, because the engine keeps all data that a snapshot can see."""
 
-    _destroy, _get, _iterate = _c.dw_snapshot_destroy, _c.dw_snapshot_get, _c.dw_snapshot_iter
+    _destroy, _get, _iterate, _run = _c.dw_snapshot_destroy, _c.dw_snapshot_get, _c.dw_snapshot_iter, _c.dw_snapshot_query
 
     def lsn(self) -> int:
         return int(self._call(_c.dw_snapshot_lsn))
@@ -129,39 +158,15 @@ class Snapshot(_View):
     def point(self) -> records.Point:
         return _point(self._call(_c.dw_snapshot_point))
 
-    def _read_fields(self, key: Data, kind: int, read: Callable[[int], Any]) -> Any:
-        with self._node._guard(), self._lock:
-            fields = fetch(_c.dw_fields_create, self._handle, key, kind)
-            try:
-                return read(fields)
-            finally:
-                _c.dw_fields_destroy(fields)
 
-    def _fields(self, key: Data, kind: int, part: slice) -> list[records.Field]:
-        return list(self._read_fields(key, kind, lambda f: [fetch(_c.dw_fields_at, f, i) for i in range(_c.dw_fields_count(f))[part]]))
-
-    def hash_items(self, key: Data, start: int = 0, stop: int | None = None) -> dict[bytes, bytes]:
-        """Returns a hash. To read a large one in parts, give the indexes of a slice."""
-        return {field.name: field.value for field in self._fields(key, constants.TYPE_HASH, slice(start, stop))}
-
-    def set_members(self, key: Data, start: int = 0, stop: int | None = None) -> set[bytes]:
-        """Returns a set, or a slice of it."""
-        return {field.name for field in self._fields(key, constants.TYPE_SET, slice(start, stop))}
-
-    def hash_get(self, key: Data, name: Data, default: Any = None) -> Any:
-        try:
-            return self._read_fields(key, constants.TYPE_HASH, lambda fields: fetch(_c.dw_fields_find, fields, name))
-        except NotFound:
-            return default
-
-
-class Transaction(_View):
+class Transaction(_View, Operations):
     """Reads from one snapshot and sees its own writes. Its commit raises Conflict if others have changed what it read.
 
     A with statement commits it, unless the body raises an exception or has already ended the transaction.
     """
 
-    _destroy, _get, _iterate = _c.dw_txn_destroy, _c.dw_txn_get, _c.dw_txn_iter
+    _destroy, _get, _iterate, _run = _c.dw_txn_destroy, _c.dw_txn_get, _c.dw_txn_iter, _c.dw_txn_operate
+    _read_ahead = 1  # each key that the iterator passes can cause a conflict
     _broken = False
     lsn = 0  # set after the commit
 
@@ -170,6 +175,9 @@ class Transaction(_View):
 
     def __delitem__(self, key: Data) -> None:
         check(self._call(_c.dw_txn_delete, key))
+
+    def _operate(self, how: dict[str, Any], token: Data | None, kind: int, key: Data, **members: Any) -> Result:
+        return self._query(how if token is None else {**how, "token": token}, kind, key, **members)
 
     def include(self, batch: Batch) -> None:
         """Adds a batch's writes, conditions and token to the commit. The transaction's reads do not see its counters."""
@@ -195,7 +203,7 @@ class Transaction(_View):
             raise Invalid("this transaction cannot continue, because it includes only part of a batch; begin a new one")
         return super()._handle
 
-    def commit(self, **how: int) -> int:
+    def commit(self, **how: WriteOption) -> int:
         """Commits and ends the transaction, also if that fails. Returns the LSN, or 0 if it wrote nothing."""
         return self._end(_c.dw_txn_commit, how)
 
@@ -204,7 +212,7 @@ class Transaction(_View):
         options = {"flags": constants.PREPARED_ACCEPT_RISK if accept_risk else 0, **options}
         return self._end(_c.dw_txn_prepare, how, token_bytes(txn_id), options)
 
-    async def commit_async(self, **how: int) -> int:
+    async def commit_async(self, **how: WriteOption) -> int:
         """Like commit, but it does not block the event loop."""
         try:
             self.lsn, _ = await _asyncio.submit(self._node, how, lambda *arguments: self._call(_c.dw_txn_commit_try, *arguments))

@@ -28,6 +28,7 @@ venv/bin/python -c 'import dabbawal; dabbawal.Engine("from-venv").close()'
 "$python" -m pip install --quiet --target installed dabbawal-*.whl
 export PYTHONPATH=$dir/installed
 [ -f installed/dabbawal/py.typed ]
+[ -f installed/dabbawal/data.pyi ]
 
 # The programs of the README and the guide run in order, and print what they say.
 block() { awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/README.md" "$source/docs/guides/python.md"; }
@@ -39,4 +40,6 @@ sed -nE 's/^ *print\(.*\)  # (.*)/\1/p' guide.py | diff - printed
 export DW_INSTALLED_PACKAGE=$dir/installed
 "$python" "$source/tests/bindings/python/lifetime_test.py" "$source" "$build"
 "$python" "$source/tests/bindings/python/api_test.py" "$source" "$build" Keys.test_an_engine_is_a_mapping Mistakes
+"$python" "$source/tests/bindings/python/operations_test.py" "$source" "$build" ManyKeys
+"$python" "$source/bench/python_bulk.py" --keys 100 --rounds 1
 "$python" "$source/bench/python_get.py" --keys 100 --seconds 0.01 --rounds 1
