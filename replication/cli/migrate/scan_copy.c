@@ -9,7 +9,7 @@
 #include "replication/util/error_reply.h"
 #include "wal/format.h"
 
-enum { DEADLINE_MS = 252, DATABASE = 254, END = 255, FIRST_VALKEY_VERSION = 80 };
+enum { DEADLINE_MS = 252, DATABASE = 254, END = 255 };
 
 struct copy {
   struct resp_client *redis;
@@ -27,7 +27,7 @@ static void write_byte(struct copy *c, unsigned byte) {
 static void begin_entry(struct copy *c, unsigned version) {
   char header[16];
   if (!c->has_header) {
-    snprintf(header, sizeof header, version < FIRST_VALKEY_VERSION ? "REDIS0%03u" : "VALKEY%03u", version % 1000);
+    snprintf(header, sizeof header, version < RDB_VALKEY_VERSION ? "REDIS0%03u" : "VALKEY%03u", version % 1000);
     rdb_write_bytes(&c->file, header, strlen(header));
   }
   if (!c->has_header || c->db != c->file_db) {

@@ -272,7 +272,13 @@ static void add_element(struct redis_changes *r, const dw_change *c) {
   add(r, c->field);
   if (type == DW_TYPE_HASH && !removed) add(r, c->value);
   end(r, NULL);
-  /*FIELDTTL*/
+  if (removed || !c->field_deadline_ms) return;
+  begin(r, "HPEXPIREAT", c);
+  load_command_word(&r->command, record_unsigned(c->field_deadline_ms).text);
+  load_command_word(&r->command, "FIELDS");
+  load_command_word(&r->command, "1");
+  add(r, c->field);
+  end(r, NULL);
 }
 
 /* What depends on the collection's final state. */

@@ -14,6 +14,7 @@
 #include "replication/server/rdb/value_reader.h"
 #include "replication/server/resp/command.h"
 #include "wal/base/hash.h"
+#include "wal/base/minmax.h"
 #include "wal/format.h"
 
 #define PROBE_MS 10000u
@@ -21,18 +22,20 @@
 enum { A, B };
 
 struct key_summary {
-  bool exists;
+  bool exists, has_field_ttls;
   uint8_t type;
   uint64_t deadline_ms, elements;
+  uint64_t cutoff_ms; /* the fields that expire before this time are left out */
   struct hash128 content;
 };
 
 struct side {
   struct redis_server redis;
   struct resp_client *client;
-  uint32_t databases; /* that may have keys */
-  uint64_t now_ms;    /* after the page was read */
-  struct buf keys;    /* a struct key_summary for each key of the page */
+  uint32_t databases;  /* that may have keys */
+  uint64_t now_ms;     /* after the page was read */
+  bool has_field_ttls; /* in the page */
+  struct buf keys;     /* a struct key_summary for each key of the page */
 };
 
 struct comparison {
@@ -63,7 +66,10 @@ static void add_string(struct key_summary *k, struct slice s) {
 static void add_element(struct key_summary *k, const struct rdb_item *item) {
   const struct slice none = {0};
   const double score = item->score + 0.0; /* some of Redis's encodings store -0 as 0 */
-  uint64_t number = item->type == VALUE_LIST ? k->elements++ : 0;
+  uint64_t number = item->type == VALUE_LIST ? k->elements : item->deadline_ms;
+  k->has_field_ttls |= item->deadline_ms != 0;
+  if (deadline_passed(item->deadline_ms, k->cutoff_ms)) return;
+  k->elements++;
   if (item->type == VALUE_ZSET) memcpy(&number, &score, sizeof number);
   add_hash(k, 'e', item->element, item->type == VALUE_HASH ? item->value : none, number, 0);
 }
@@ -102,17 +108,20 @@ static int read_time(struct side *s) {
   return DW_OK;
 }
 
-static int read_keys(struct side *s, unsigned db, const struct key_page *page, bool values) {
+static int read_keys(struct side *s, unsigned db, const struct key_page *page, bool values, uint64_t cutoff_ms) {
   const bool has_keys = s->databases >> db & 1;
   int rc = DW_OK;
   s->keys.len = 0;
+  s->has_field_ttls = false;
   for (size_t i = 0; rc == DW_OK && has_keys && i < page->count; i++)
     if (key_page_at(page, i).n) rc = redis_request_key(s->client, key_page_at(page, i), values);
   for (size_t i = 0; rc == DW_OK && i < page->count; i++) {
     struct dumped_key key = {.exists = !key_page_at(page, i).n && s->redis.address[0]}; /* nodes refuse an empty key */
     if (has_keys && key_page_at(page, i).n) rc = redis_read_key(s->client, values, &key);
-    struct key_summary k = {.exists = key.exists, .deadline_ms = key.deadline_ms};
+    struct key_summary k = {.exists = key.exists, .deadline_ms = key.deadline_ms, .cutoff_ms = cutoff_ms};
     if (rc == DW_OK && key.exists && key.payload.n) rc = rdb_payload_items(key.payload, add_item, &k);
+    s->has_field_ttls |= k.has_field_ttls;
+    if (k.type == VALUE_HASH && !k.elements) k = (struct key_summary){0};
     if (rc == DW_OK) rc = buf_append(&s->keys, &k, sizeof k);
   }
   return rc ? rc : read_time(s);
@@ -128,10 +137,23 @@ static enum key_outcome compare_key(const struct comparison *c, size_t i) {
   return a->exists && a->deadline_ms != b->deadline_ms ? KEY_EXPIRY_DIFFERS : KEY_EQUAL;
 }
 
+static uint64_t latest_time(const struct comparison *c) {
+  return greatest(c->side[A].now_ms, c->side[B].now_ms);
+}
+
+/* The sides remove expired fields at different times, so those that expire before both have answered are left out. */
+static int read_page(struct comparison *c, const struct key_page *page, bool values) {
+  for (uint64_t margin_ms = 100;; margin_ms *= 2) {
+    const uint64_t cutoff_ms = latest_time(c) + margin_ms;
+    int rc = read_keys(&c->side[A], c->db, page, values, cutoff_ms);
+    if (rc == DW_OK) rc = read_keys(&c->side[B], c->db, page, values, cutoff_ms);
+    if (rc || !(c->side[A].has_field_ttls || c->side[B].has_field_ttls) || latest_time(c) <= cutoff_ms) return rc;
+  }
+}
+
 static int compare_page(struct comparison *c, const struct key_page *page, int scanned) {
   const struct slice feed_key = {(const uint8_t *)REDIS_FEED_KEY, strlen(REDIS_FEED_KEY)};
-  int rc = read_keys(&c->side[A], c->db, page, scanned == A);
-  if (rc == DW_OK) rc = read_keys(&c->side[B], c->db, page, scanned == A);
+  int rc = read_page(c, page, scanned == A);
   for (size_t i = 0; rc == DW_OK && i < page->count; i++) {
     const enum key_outcome outcome = compare_key(c, i);
     if ((scanned == A || outcome == KEY_ONLY_IN_B) && !slice_equal(key_page_at(page, i), feed_key))

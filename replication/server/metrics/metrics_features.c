@@ -28,6 +28,7 @@ void feature_metrics(struct exposition *x) {
   expose_each(x, consumer_fields, e->consumers.at, e->consumers.count, sizeof *e->consumers.at, consumer_sample);
   expose_fields(x, policy_fields, &e->policies);
   expose_fields(x, residency_fields, &e->residency);
+  expose_fields(x, migration_fields, &e->migration);
   if (e->links.known) link_metrics(x, &e->links);
   if (!e->prepared.unknown) expose_fields(x, prepared_fields, &e->prepared);
   expose_fields(x, erasure_fields, &e->erasures);

@@ -21,6 +21,7 @@
 #include "replication/server/status/consumer_status.h"
 #include "replication/server/status/erasure_status.h"
 #include "replication/server/status/link_status.h"
+#include "replication/server/status/migration_status.h"
 #include "replication/server/status/prepared_status.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/residency_status.h"
@@ -45,6 +46,7 @@ struct status_epochs {
   struct consumer_status consumers;
   struct policy_status policies;
   struct residency_status residency;
+  struct migration_status migration;
   struct link_status links;
   struct prepared_status prepared;
   dw_history history;

@@ -108,7 +108,7 @@ static bool parse_time(const struct key_command *e, const struct cmd *cmd, struc
   const uint64_t now_ms = key_command_now_ms(e);
   const bool is_zero = cmd_int(cmd, time.at, &n) && !n;
   x->ms = !is_zero ? expiry_arg_time(cmd, time, now_ms) : time.from_now ? now_ms : 0;
-  x->has_passed = x->ms <= now_ms;
+  x->has_passed = x->ms <= key_command_expiry_ms(e);
   return x->ms || is_zero;
 }
 

@@ -64,6 +64,7 @@ void findings_of_membership(struct findings *, const cJSON *status, const char *
 /* The part that checks regions. Call it first, because its findings explain others. */
 void findings_of_regions(struct findings *, const cJSON *status, const char *self);
 void findings_of_erasures(struct findings *, const cJSON *status, const char *self);
+void findings_of_migration(struct findings *, const cJSON *status);
 void findings_of_prepared(struct findings *, const cJSON *status, const char *self);
 void findings_of_links(struct findings *, const cJSON *status, const char *self); /* to other clusters */
 

@@ -137,6 +137,16 @@ void findings_of_erasures(struct findings *all, const cJSON *status, const char 
   COMMANDS_ADD(&f->commands, all->options, "erasure", "list", self);
 }
 
+/* @finding migrating (warning): A [migration from Redis](docs/guides/from-redis.md) has begun and has not ended. */
+void findings_of_migration(struct findings *all, const cJSON *status) {
+  if (!field_is(status, "role", "primary") ||
+      !cJSON_IsTrue(cJSON_GetObjectItem(field_object(status, "migration"), "running")))
+    return;
+  struct finding *f = findings_add(all, "migrating", FINDING_WARNING, field_id(status, "node_id"),
+                                   "The cluster is a copy of a Redis server, so it refuses other writes");
+  sentences_add(f->advice, "Keep `dabbawal load --follow` running, and end the migration with `dabbawal cutover`");
+}
+
 /* @finding prepared-old (warning): A
  *   [transaction](docs/guides/two-phase-commit.md#a-transaction-that-stays-prepared) has been prepared for 30
  *   seconds, or predates [lost history](docs/guides/two-phase-commit.md#after-lost-history).

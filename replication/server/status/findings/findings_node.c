@@ -669,6 +669,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   findings_of_links(all, status, l.hints.self);
   findings_of_prepared(all, status, l.hints.self);
   findings_of_erasures(all, status, l.hints.self);
+  findings_of_migration(all, status);
   look_at_remarks(&l);
   copy_newer_findings(&l);
 }
