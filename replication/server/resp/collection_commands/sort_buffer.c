@@ -39,7 +39,7 @@ static int compare_items(const void *left, const void *right, void *arg) {
   const struct sort_item *a = left, *b = right;
   const struct sorting *s = arg;
   int order = s->order == ELEMENT_ONLY ? 0 : (a->score > b->score) - (a->score < b->score);
-  if (!order)
+  if (!order && s->order != SCORE_ONLY)
     order = s->order == SCORE_THEN_TEXT
                 ? key_cmp(s->bytes + a->at + a->n, a->text_n, s->bytes + b->at + b->n, b->text_n)
                 : key_cmp(s->bytes + a->at, a->n, s->bytes + b->at, b->n);

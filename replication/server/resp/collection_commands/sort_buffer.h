@@ -25,6 +25,7 @@ enum sort_order {
   SCORE_THEN_ELEMENT,
   SCORE_THEN_TEXT,
   ELEMENT_ONLY,
+  SCORE_ONLY,
 };
 /* Compares elements and texts bytewise. Items that compare equal stay in the order in which they were added. */
 void sort_buffer_sort(struct sort_buffer *, enum sort_order, bool descending);

@@ -31,6 +31,7 @@ struct job {
   uint32_t count;
   size_t merged_bytes;       /* of a job of merged commands (merged_writes.h): the input that follows the first one */
   unsigned db;               /* the database that the job starts in */
+  bool has_writes;           /* the job is a transaction that contains a write command */
   bool selects;              /* the job contains a SELECT */
   unsigned selected;         /* if so, the connection's database after the job has run */
   const uint8_t **argv;      /* the arguments of all commands, in order */
