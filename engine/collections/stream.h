@@ -8,8 +8,9 @@
 
 #include "engine/collections/tree.h"
 
-#define STREAM_NAME_BYTES 500u /* the longest name of a group or a consumer */
-#define STREAM_UNKNOWN (-1)    /* a number of entries that cannot be determined */
+#define STREAM_NAME_BYTES 500u  /* the longest name of a group or a consumer */
+#define STREAM_NEVER UINT64_MAX /* in place of a time */
+#define STREAM_UNKNOWN (-1)     /* a number of entries that cannot be determined */
 
 struct stream_id {
   uint64_t ms, seq;
@@ -72,8 +73,9 @@ struct stream_group {
 
 struct stream_consumer {
   struct slice name;
-  uint64_t seen_ms;
+  uint64_t seen_ms; /* when it last tried to read or claim entries */
   uint64_t pending;
+  uint64_t active_ms; /* when it last got a pending entry, or STREAM_NEVER */
 };
 
 /* An entry that was delivered and not yet acknowledged. The entry itself may have been deleted. */
@@ -91,6 +93,8 @@ int stream_find_pending(struct collection *, struct slice group, struct stream_i
  * numbers of groups, consumers and pending entries. The names must not be from a lookup in the same stream. */
 int stream_put_group(struct collection *, struct slice name, struct stream_id last_id, int64_t entries_read);
 int stream_put_consumer(struct collection *, struct slice group, struct slice name, uint64_t seen_ms);
+/* Like stream_put_consumer, which sets both of the consumer's times, but leaves active_ms unchanged. */
+int stream_put_idle_consumer(struct collection *, struct slice group, struct slice name, uint64_t seen_ms);
 int stream_put_pending(struct collection *, struct slice group, const struct stream_pending *);
 
 /* Removing a group or a consumer also removes what belongs to it, one record at a time. */
@@ -98,8 +102,10 @@ int stream_remove_group(struct collection *, struct slice name);
 int stream_remove_consumer(struct collection *, struct slice group, struct slice name);
 int stream_remove_pending(struct collection *, struct slice group, struct stream_id);
 
-/* Advances last_id and entries_read in *group past an entry that is being delivered. Stores nothing. */
+/* Advances last_id and entries_read in *group past the next entry, which is being delivered. Stores nothing. */
 int stream_advance_group(struct collection *, struct stream_group *group, struct stream_id);
+/* The same, but faster, if the entry that was delivered last still exists. */
+int stream_advance_group_again(struct collection *, struct stream_group *group, struct stream_id);
 /* Finds the number of entries that have not been delivered to the group. Deleted entries can make it unknown. */
 int stream_group_lag(struct collection *, const struct stream_group *, int64_t *lag, bool *known);
 

@@ -71,12 +71,16 @@ static bool parse_group(struct slice in, struct stream_group *g) {
 
 static int store_consumer(struct collection *c, struct slice group, const struct stream_consumer *who, bool is_new) {
   struct stream_key key;
-  return put_numbers(c, consumer_key(&key, group, who->name), (const uint64_t[]){who->seen_ms, who->pending}, 2,
+  const uint64_t numbers[] = {who->seen_ms, who->pending, who->active_ms + 1};
+  return put_numbers(c, consumer_key(&key, group, who->name), numbers, who->active_ms == who->seen_ms ? 2 : 3,
                      (struct slice){0}, is_new);
 }
 
 static bool parse_consumer(struct slice in, struct stream_consumer *who) {
-  return take_varint(&in, &who->seen_ms) && take_varint(&in, &who->pending);
+  uint64_t active;
+  if (!take_varint(&in, &who->seen_ms) || !take_varint(&in, &who->pending)) return false;
+  who->active_ms = take_varint(&in, &active) ? active - 1 : who->seen_ms;
+  return true;
 }
 
 static bool parse_pending(struct slice in, struct stream_pending *p) {
@@ -209,14 +213,23 @@ int stream_put_group(struct collection *c, struct slice name, struct stream_id l
   return store_group(c, &g, rc == DW_NOT_FOUND);
 }
 
-int stream_put_consumer(struct collection *c, struct slice group, struct slice name, uint64_t seen_ms) {
+static int put_consumer(struct collection *c, struct slice group, struct slice name, uint64_t seen_ms, bool is_active) {
   struct stream_consumer who;
   int rc = collection_check_size("consumer name", name.n, STREAM_NAME_BYTES);
   if (rc || ((rc = stream_find_consumer(c, group, name, &who)) && rc != DW_NOT_FOUND)) return rc;
   const bool is_new = rc == DW_NOT_FOUND;
   who.seen_ms = seen_ms;
+  if (is_active || is_new) who.active_ms = is_active ? seen_ms : STREAM_NEVER;
   rc = store_consumer(c, group, &who, is_new);
   return rc || !is_new ? rc : count_in_group(c, group, 1, 0);
+}
+
+int stream_put_consumer(struct collection *c, struct slice group, struct slice name, uint64_t seen_ms) {
+  return put_consumer(c, group, name, seen_ms, true);
+}
+
+int stream_put_idle_consumer(struct collection *c, struct slice group, struct slice name, uint64_t seen_ms) {
+  return put_consumer(c, group, name, seen_ms, false);
 }
 
 int stream_put_pending(struct collection *c, struct slice group, const struct stream_pending *p) {
@@ -276,46 +289,50 @@ int stream_remove_group(struct collection *c, struct slice name) {
 
 /* ---- how far a group has read ---------------------------------------------------------------------- */
 
-/* Finds out whether stream_delete has left a gap between the entries, at or after the ID. */
-static int gap_from(struct collection *c, struct stream_id id, bool *gap) {
+/* True if stream_delete has removed an entry at or after the ID, so that counting from there would be wrong. */
+static bool has_gap_from(const struct collection *c, struct stream_id id) {
   const struct stream_id deleted = stream_get_state(c).max_deleted_id;
-  struct stream_id first;
-  *gap = false;
-  if (!c->count || !stream_id_compare(deleted, STREAM_MIN_ID) || stream_id_compare(deleted, id) < 0) return DW_OK;
-  const int rc = stream_edge_id(c, false, &first);
-  *gap = stream_id_compare(first, deleted) <= 0;
-  return rc;
+  return c->count && stream_id_compare(deleted, STREAM_MIN_ID) && stream_id_compare(deleted, id) >= 0;
 }
 
 /* Finds how many entries were ever added up to the ID. That is known only at the two ends of the stream. */
 static int position_of(struct collection *c, struct stream_id id, int64_t *position) {
   const struct stream_state s = stream_get_state(c);
   const int to_last = stream_id_compare(id, s.last_id);
+  const bool before_deleted = stream_id_compare(id, STREAM_MIN_ID) && stream_id_compare(id, s.max_deleted_id) < 0;
   struct stream_id first;
   *position =
       !s.entries_added || to_last == 0 || (to_last < 0 && !c->count) ? (int64_t)s.entries_added : STREAM_UNKNOWN;
-  if (*position != STREAM_UNKNOWN || to_last > 0) return DW_OK;
+  if (*position != STREAM_UNKNOWN || to_last > 0 || before_deleted) return DW_OK;
   const int rc = stream_edge_id(c, false, &first), to_first = stream_id_compare(id, first);
   if (to_first <= 0 && stream_id_compare(s.max_deleted_id, first) < 0)
     *position = (int64_t)(s.entries_added - c->count + (to_first == 0));
   return rc;
 }
 
-int stream_advance_group(struct collection *c, struct stream_group *g, struct stream_id id) {
-  bool gap = true;
-  const int rc = g->entries_read == STREAM_UNKNOWN ? DW_OK : gap_from(c, id, &gap);
+static bool has_exact_count(const struct collection *c, const struct stream_group *g) {
+  return g->entries_read != STREAM_UNKNOWN && !has_gap_from(c, g->last_id);
+}
+
+int stream_advance_group_again(struct collection *c, struct stream_group *g, struct stream_id id) {
+  const bool counts = has_exact_count(c, g);
   g->last_id = id;
-  if (rc || gap) return rc ? rc : position_of(c, id, &g->entries_read);
+  if (!counts) return position_of(c, id, &g->entries_read);
   g->entries_read = (int64_t)((uint64_t)g->entries_read + 1);
   return DW_OK;
+}
+
+int stream_advance_group(struct collection *c, struct stream_group *g, struct stream_id id) {
+  struct stream_id first;
+  const int rc = stream_edge_id(c, false, &first);
+  if (stream_id_compare(g->last_id, first) < 0) g->entries_read = STREAM_UNKNOWN; /* unread entries may be trimmed */
+  return rc ? rc : stream_advance_group_again(c, g, id);
 }
 
 int stream_group_lag(struct collection *c, const struct stream_group *g, int64_t *lag, bool *known) {
   const uint64_t added = c->state[STATE_ADDED];
   int64_t read = g->entries_read;
-  bool gap = true;
-  int rc = read == STREAM_UNKNOWN || !added ? DW_OK : gap_from(c, g->last_id, &gap);
-  if (rc == DW_OK && gap) rc = position_of(c, g->last_id, &read);
+  const int rc = added && has_exact_count(c, g) ? DW_OK : position_of(c, g->last_id, &read);
   *known = read != STREAM_UNKNOWN;
   *lag = (int64_t)(added - (uint64_t)read);
   return rc;

@@ -1,6 +1,6 @@
 /* The keys of a stream's records, and what stream.c and stream_groups.c both do with them.
  *
- *   'C' group consumer-name -> seen_ms:varint pending:varint
+ *   'C' group consumer-name -> seen_ms:varint pending:varint [(active_ms + 1):varint, unless it equals seen_ms]
  *   'E' id                  -> (length:varint bytes)*
  *   'G' group-name          -> last_id:varint{2} (entries_read + 1):varint consumers:varint pending:varint
  *   'P' group id            -> delivered_ms:varint deliveries:varint consumer-name

@@ -8,7 +8,7 @@
 /* ---- XADD and XTRIM -------------------------------------------------------------------------------- */
 
 struct add_options {
-  bool by_length, by_id, approximate, has_limit, existing_only;
+  bool by_length, by_id, approximate, exact, has_limit, existing_only;
   long long max_length, limit;
   struct stream_id min_id, id;
   bool any_id, any_seq; /* "*" and "ms-*" */
@@ -20,7 +20,7 @@ static const char *parse_threshold(const struct cmd *cmd, size_t *i, struct add_
   if (o->by_length || o->by_id) return "ERR syntax error, MAXLEN and MINID options at the same time are not compatible";
   o->by_length = cmd_is(cmd, (*i)++, "MAXLEN");
   o->by_id = !o->by_length;
-  if (*i + 1 < cmd->argc && ((o->approximate = cmd_is(cmd, *i, "~")) || cmd_is(cmd, *i, "="))) ++*i;
+  if (*i + 1 < cmd->argc && ((o->approximate = cmd_is(cmd, *i, "~")) || (o->exact = cmd_is(cmd, *i, "=")))) ++*i;
   if (o->by_id) return parse_stream_id(cmd_arg(cmd, *i), &o->min_id, NULL) ? NULL : INVALID_STREAM_ID;
   if (!cmd_int(cmd, *i, &o->max_length)) return NOT_AN_INTEGER;
   return o->max_length < 0 ? "ERR The MAXLEN argument must be >= 0." : NULL;
@@ -52,7 +52,10 @@ static const char *parse_add_options(const struct cmd *cmd, bool adds, struct ad
   if (error) return error;
   if (o->limit && !trims) return "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy";
   if (!adds && !trims) return "ERR syntax error, XTRIM must be called with a trimming strategy";
-  if (o->has_limit && !o->approximate) return "ERR syntax error, LIMIT cannot be used without the special ~ option";
+  /* Redis replicates `~` as `=` with the threshold that it has reached, and keeps a LIMIT that must not apply. */
+  if (o->exact) o->limit = 0;
+  if (o->has_limit && !o->approximate && !o->exact)
+    return "ERR syntax error, LIMIT cannot be used without the special ~ option";
   if (o->approximate && !o->has_limit) o->limit = DEFAULT_TRIM_LIMIT;
   return NULL;
 }
@@ -167,6 +170,8 @@ static int set_last_id(struct key_command *e, struct collection *c, const struct
   if (!c->exists) return resp_error(e->reply, NO_SUCH_KEY);
   int rc = stream_edge_id(c, true, &top);
   if (rc) return rc;
+  if (stream_id_compare(o->last_id, state.max_deleted_id) < 0)
+    return resp_error(e->reply, "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
   if (stream_id_compare(o->last_id, top) < 0)
     return resp_error(e->reply, "ERR The ID specified in XSETID is smaller than the target stream top item");
   if (o->entries_added >= 0 && (uint64_t)o->entries_added < c->count)
@@ -221,7 +226,7 @@ static int xrange(struct key_command *e, const struct cmd *cmd) {
 #define TRIM_ARGS "<MAXLEN | MINID> [= | ~] threshold [LIMIT count]"
 #define TRIM_DIFFERS                                                                                                   \
   "`MAXLEN ~` removes entries in multiples of 100, whatever their size. `MINID ~` trims exactly. Both stop at LIMIT, " \
-  "which may be less than 100."
+  "which may be less than 100. LIMIT is ignored after `=`."
 
 /* clang-format off */
 static struct cmd_spec specs[] = {

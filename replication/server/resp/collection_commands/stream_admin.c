@@ -42,7 +42,7 @@ static int create_consumer(struct key_command *e, struct collection *c, struct s
   struct stream_consumer consumer;
   int rc = stream_find_consumer(c, group, name, &consumer);
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
-  rc = stream_put_consumer(c, group, name, key_command_now_ms(e));
+  rc = stream_put_idle_consumer(c, group, name, key_command_now_ms(e));
   if (rc == DW_OK) rc = key_save(e, c, DID_XGROUP_CREATECONSUMER);
   return rc ? rc : resp_int(e->reply, 1);
 }
@@ -141,14 +141,17 @@ static int reply_consumers(struct key_command *e, struct collection *c, struct s
   size_t n = 0;
   int rc = stream_seek_consumers(&cursor, c, group);
   for (; rc == DW_OK && (rc = stream_next_consumer(&cursor, &who)) == DW_OK; n++) {
-    rc = begin_named_map(e, full ? 4 : 3, who.name);
+    rc = begin_named_map(e, full ? 5 : 4, who.name);
+    const bool was_active = who.active_ms != STREAM_NEVER; /* otherwise the reply is -1 */
     if (full) {
       rc = add_number(rc, e, "seen-time", who.seen_ms);
+      rc = add_number(rc, e, "active-time", who.active_ms);
       rc = add_number(rc, e, "pel-count", who.pending);
       rc = add_pending(rc, e, c, group, &who.name, full);
     } else {
       rc = add_number(rc, e, "pending", who.pending);
       rc = add_number(rc, e, "idle", elapsed_ms(who.seen_ms, key_command_now_ms(e)));
+      rc = add_number(rc, e, "inactive", was_active ? elapsed_ms(who.active_ms, key_command_now_ms(e)) : STREAM_NEVER);
     }
   }
   return end_stream_array(e, &cursor, rc, at, n);

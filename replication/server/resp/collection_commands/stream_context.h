@@ -18,6 +18,11 @@ const char *parse_stream_bound(struct slice, bool is_end, struct stream_id *);
 /* Replies that the key or its group does not exist. `suffix` ends the message. */
 int reply_no_key_or_group(struct key_command *, struct slice key, struct slice group, const char *suffix);
 
+/* Records that a consumer has tried to read or claim entries, and creates it if it is new. Sets *changed if the stream
+ * must be saved. */
+int note_consumer_attempt(struct key_command *, struct collection *, struct slice group, struct slice name,
+                          bool *changed);
+
 int reply_stream_id(struct key_command *, struct stream_id);
 int reply_stream_entry(struct key_command *, const struct stream_entry *);
 /* Replies with an array of at most `count` entries from the range. */

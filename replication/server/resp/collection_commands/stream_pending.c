@@ -181,6 +181,14 @@ static const char *parse_claim_options(const struct cmd *cmd, size_t *i, struct 
   return NULL;
 }
 
+/* Redis replicates each entry of an XREADGROUP as "XCLAIM key group consumer 0 id TIME ms RETRYCOUNT 1 FORCE JUSTID
+ * LASTID id". Redis 7.0 sends nothing else, so the group's lag stays right only if this counts as a read. */
+static bool replicates_delivery(const struct cmd *cmd, const struct claim *o, struct stream_id last_id) {
+  struct stream_id id;
+  return cmd->argc == 14 && cmd_is(cmd, 6, "TIME") && o->deliveries == 1 && o->force && o->just_id &&
+         parse_stream_id(cmd_arg(cmd, 5), &id, NULL) && stream_id_compare(id, last_id) == 0;
+}
+
 COLLECTION_COMMAND(xclaim, VALUE_STREAM) {
   struct claim o = new_claim(e, cmd);
   struct stream_group group;
@@ -194,12 +202,14 @@ COLLECTION_COMMAND(xclaim, VALUE_STREAM) {
   if (error) return resp_error(e->reply, "%s", error);
   if (i < cmd->argc)
     return resp_error(e->reply, "ERR Unrecognized XCLAIM option '%.*s'", (int)cmd->argl[i], (const char *)cmd->argv[i]);
-  const bool advances = stream_id_compare(last_id, group.last_id) > 0;
+  bool changed = stream_id_compare(last_id, group.last_id) > 0;
   const size_t at = e->reply->len;
-  if (advances) rc = stream_put_group(c, o.group, last_id, group.entries_read);
+  if (changed && replicates_delivery(cmd, &o, last_id)) rc = stream_advance_group(c, &group, last_id);
+  if (changed && rc == DW_OK) rc = stream_put_group(c, o.group, last_id, group.entries_read);
   for (i = 5; rc == DW_OK && i < cmd->argc && parse_stream_id(cmd_arg(cmd, i), &id, NULL); i++)
     rc = claim_entry(e, c, &o, id);
-  if (rc == DW_OK && (advances || o.claimed || o.dropped)) rc = key_save(e, c, DID_XCLAIM);
+  if (rc == DW_OK && !o.claimed) rc = note_consumer_attempt(e, c, o.group, o.consumer, &changed);
+  if (rc == DW_OK && (changed || o.claimed || o.dropped)) rc = key_save(e, c, DID_XCLAIM);
   return rc ? rc : key_reply_array_at(e, at, o.claimed);
 }
 
@@ -258,7 +268,9 @@ static int xautoclaim(struct key_command *e, const struct cmd *cmd) {
   int rc = key_open(e, cmd_arg(cmd, 1), VALUE_STREAM, &c);
   if (rc == DW_OK) rc = stream_find_group(&c, o.group, &group);
   if (rc == DW_OK) rc = claim_from(e, &c, &o, (size_t)count, &id, &dropped);
-  if (rc == DW_OK && (o.claimed || o.dropped)) rc = key_save(e, &c, DID_XCLAIM);
+  bool changed = o.claimed || o.dropped;
+  if (rc == DW_OK && !o.claimed) rc = note_consumer_attempt(e, &c, o.group, o.consumer, &changed);
+  if (rc == DW_OK && changed) rc = key_save(e, &c, DID_XCLAIM);
   if (rc == DW_OK) rc = insert_next_id(e, at, id);
   if (rc == DW_OK) rc = resp_array(e->reply, o.dropped);
   for (size_t i = 0; rc == DW_OK && i < dropped.len; i += sizeof id) {

@@ -2,8 +2,6 @@
 #include "replication/server/resp/blocking/key_block.h"
 #include "replication/server/resp/collection_commands/stream_context.h"
 
-#define COUNT_AFTER_WAITING 1000 /* the default COUNT of a command that has waited, as in Redis */
-
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
 /* Returns the index of the first key, or 0. Skips the options in the same way as parse_options. */
@@ -34,7 +32,11 @@ struct read_options {
   struct slice consumer;
 };
 
-static const char BLOCK_IN_SCRIPT[] = "command is not allowed with BLOCK option from scripts";
+#define UNBALANCED(command, id)                                                                                        \
+  "ERR Unbalanced '" command "' list of streams: for each stream key an ID or '" id "' must be specified."
+#define NOT_FOR_GROUPS(id)                                                                                             \
+  "ERR The " id " ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "   \
+  "specifying a proper ID, or use the > ID to get new messages. The " id " ID would just return an empty result set."
 
 static const char *parse_timeout(const struct cmd *cmd, size_t i, struct read_options *o) {
   long long ms;
@@ -45,17 +47,16 @@ static const char *parse_timeout(const struct cmd *cmd, size_t i, struct read_op
   return NULL;
 }
 
-static const char *parse_options(const struct key_command *e, const struct cmd *cmd, bool grouped,
-                                 struct read_options *o) {
+static const char *parse_options(const struct cmd *cmd, bool grouped, struct read_options *o) {
   const char *error = NULL;
   for (size_t i = 1; !error && i < cmd->argc; i++) {
     const size_t more = cmd->argc - i - 1;
     if (more && cmd_is(cmd, i, "BLOCK")) {
-      error = e->script ? BLOCK_IN_SCRIPT : parse_timeout(cmd, ++i, o);
+      error = parse_timeout(cmd, ++i, o);
     } else if (more && cmd_is(cmd, i, "COUNT")) {
       if (!cmd_int(cmd, ++i, &o->count)) return NOT_AN_INTEGER;
     } else if (more && cmd_is(cmd, i, "STREAMS")) {
-      if (more % 2) return "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
+      if (more % 2) return grouped ? UNBALANCED("xreadgroup", ">") : UNBALANCED("xread", "$");
       o->wait.first_key = i + 1;
       o->wait.keys = more / 2;
       return grouped && !o->has_group ? "ERR Missing GROUP option for XREADGROUP" : NULL;
@@ -89,14 +90,13 @@ struct stream_read {
 static int refuse(struct stream_read *r, const char *error) {
   r->refused = true;
   r->e->reply->len = r->reply_at;
-  if (error != BLOCK_IN_SCRIPT) return resp_error(r->e->reply, "%s", error);
-  return resp_error(r->e->reply, "ERR %.*s %s", (int)r->cmd->argl[0], (const char *)r->cmd->argv[0], error);
+  return resp_error(r->e->reply, "%s", error);
 }
 
 static int begin(struct stream_read *r, struct key_command *e, const struct cmd *cmd, bool grouped, bool woken) {
   *r = (struct stream_read){e, cmd, .o.wait.type = VALUE_STREAM, .woken = woken, .reply_at = e->reply->len};
-  const char *error = parse_options(e, cmd, grouped, &r->o);
-  if (r->o.count <= 0) r->o.count = woken ? COUNT_AFTER_WAITING : INT64_MAX;
+  const char *error = parse_options(cmd, grouped, &r->o);
+  if (r->o.count <= 0) r->o.count = INT64_MAX;
   return error ? refuse(r, error) : DW_OK;
 }
 
@@ -139,9 +139,16 @@ static int finish(struct stream_read *r) {
 
 /* ---- XREAD ----------------------------------------------------------------------------------------- */
 
+/* As in Valkey, there is no last entry if the one that was added last has been deleted. */
+static int reply_last_entry(struct stream_read *r, struct collection *c) {
+  struct stream_id before = stream_get_state(c).last_id;
+  return stream_id_decrement(&before) ? reply_new_entries(r, c, before, NULL, NULL) : DW_OK;
+}
+
 /* Reads stream k after *after, which it sets first unless the command has waited. */
 static int read_stream(struct stream_read *r, size_t k, struct collection *c, struct stream_id *after) {
   const size_t id = r->o.wait.first_key + r->o.wait.keys + k;
+  if (cmd_is(r->cmd, id, "+")) return reply_last_entry(r, c);
   if (r->woken) return reply_new_entries(r, c, *after, NULL, NULL);
   if (cmd_is(r->cmd, id, ">"))
     return refuse(r, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> "
@@ -180,16 +187,13 @@ struct delivery {
   bool changed;
 };
 
-static int touch_consumer(struct stream_read *r, struct collection *c, struct delivery *d) {
-  if (d->changed) return DW_OK;
-  d->changed = true;
-  return stream_put_consumer(c, d->group.name, r->o.consumer, key_command_now_ms(r->e));
-}
-
 static int deliver(struct stream_read *r, struct collection *c, struct stream_id id, void *arg) {
   struct delivery *d = arg;
-  int rc = touch_consumer(r, c, d);
-  if (rc == DW_OK) rc = stream_advance_group(c, &d->group, id);
+  const bool is_first = !d->changed;
+  d->changed = true;
+  int rc = (is_first ? stream_advance_group : stream_advance_group_again)(c, &d->group, id);
+  if (rc == DW_OK && is_first && !r->o.no_ack)
+    rc = stream_put_consumer(c, d->group.name, r->o.consumer, key_command_now_ms(r->e));
   if (rc || r->o.no_ack) return rc;
   return stream_put_pending(c, d->group.name, &(struct stream_pending){id, r->o.consumer, key_command_now_ms(r->e), 1});
 }
@@ -203,7 +207,7 @@ static int deliver_again(struct stream_read *r, struct collection *c, struct del
     return rc ? rc : resp_nil_array(r->e->reply, r->e->proto);
   }
   if (rc == DW_OK) rc = reply_stream_entry(r->e, &entry);
-  if (rc == DW_OK) rc = touch_consumer(r, c, d);
+  d->changed = true;
   p = (struct stream_pending){p.id, r->o.consumer, key_command_now_ms(r->e), p.deliveries + 1};
   return rc ? rc : stream_put_pending(c, d->group.name, &p);
 }
@@ -211,11 +215,8 @@ static int deliver_again(struct stream_read *r, struct collection *c, struct del
 /* Replies with the key and the consumer's pending entries after the ID, even if there are none. */
 static int reply_history(struct stream_read *r, struct collection *c, struct delivery *d, struct stream_id after) {
   struct stream_cursor cursor = {0};
-  struct stream_consumer consumer;
   struct stream_pending p;
-  int rc = stream_find_consumer(c, d->group.name, r->o.consumer, &consumer);
-  if (rc == DW_NOT_FOUND) rc = touch_consumer(r, c, d);
-  if (rc == DW_OK) rc = reply_key(r, c->key);
+  int rc = reply_key(r, c->key);
   const size_t at = r->e->reply->len;
   size_t n = 0;
   (void)stream_id_increment(&after);
@@ -229,9 +230,12 @@ static int reply_history(struct stream_read *r, struct collection *c, struct del
 static int serve(struct stream_read *r, struct collection *c, struct delivery *d, struct stream_id after) {
   const bool history = stream_id_compare(after, STREAM_MAX_ID) != 0;
   int rc = history ? reply_history(r, c, d, after) : reply_new_entries(r, c, d->group.last_id, deliver, d);
-  if (rc || !d->changed) return rc;
-  if (!history) rc = stream_put_group(c, d->group.name, d->group.last_id, d->group.entries_read);
-  return rc ? rc : key_save(r->e, c, DID_XREADGROUP);
+  if (rc == DW_OK && d->changed && !history)
+    rc = stream_put_group(c, d->group.name, d->group.last_id, d->group.entries_read);
+  /* A command that was woken in vain has recorded its attempt before it began to wait. */
+  if (rc == DW_OK && (d->changed || !r->woken))
+    rc = note_consumer_attempt(r->e, c, d->group.name, r->o.consumer, &d->changed);
+  return rc || !d->changed ? rc : key_save(r->e, c, DID_XREADGROUP);
 }
 
 /* Checks the key in argument i with its group and ID. With `serves`, goes on to read it. */
@@ -240,18 +244,12 @@ static int visit_group(struct stream_read *r, size_t i, struct collection *c, bo
   struct stream_id after = STREAM_MAX_ID;
   const size_t id = i + r->o.wait.keys;
   int rc = key_open(r->e, cmd_arg(r->cmd, i), VALUE_STREAM, c);
-  if (r->woken && (rc == DW_WRONG_TYPE || (rc == DW_OK && !c->exists)))
-    return refuse(r, "UNBLOCKED the stream key no longer exists");
   if (rc == DW_OK) rc = stream_find_group(c, r->o.wait.group, &d.group);
-  if (rc == DW_NOT_FOUND && r->woken)
-    return refuse(r, "NOGROUP the consumer group this client was blocked on no longer exists");
   r->refused = rc == DW_NOT_FOUND;
   if (r->refused) return reply_no_key_or_group(r->e, c->key, r->o.wait.group, " in XREADGROUP with GROUP option");
   if (rc) return rc;
-  if (cmd_is(r->cmd, id, "$"))
-    return refuse(r, "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
-                     "consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
-                     "return an empty result set.");
+  if (cmd_is(r->cmd, id, "$")) return refuse(r, NOT_FOR_GROUPS("$"));
+  if (cmd_is(r->cmd, id, "+")) return refuse(r, NOT_FOR_GROUPS("+"));
   if (!cmd_is(r->cmd, id, ">") && !parse_stream_id(cmd_arg(r->cmd, id), &after, NULL))
     return refuse(r, INVALID_STREAM_ID);
   return serves ? serve(r, c, &d, after) : DW_OK;
@@ -280,8 +278,8 @@ static int xreadgroup(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("xread", -4, CMD_READ | CMD_PIPELINE, PERM_READ, run_blocking_read, xread, KEYS_FOUND_BY(stream_keys), "stream", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries of streams after the given IDs. With BLOCK, waits until there are any.", SAME),
-    COMMAND("xreadgroup", -7, CMD_CHANGES, READ_AND_WRITE, cmd_xreadgroup, xreadgroup, KEYS_FOUND_BY(stream_keys), "stream", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers new entries to a consumer of a group if the ID is `>`, and otherwise its pending entries after that ID.", "Needs permission to read and to write the keys. A call that delivers nothing does not reset the consumer's idle time."),
+    COMMAND("xread", -4, CMD_READ | CMD_PIPELINE, PERM_READ, run_blocking_read, xread, KEYS_FOUND_BY(stream_keys), "stream", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries of streams after the given IDs, or the last entry for the ID `+`. With BLOCK, waits until there are any.", SAME),
+    COMMAND("xreadgroup", -7, CMD_CHANGES, READ_AND_WRITE, cmd_xreadgroup, xreadgroup, KEYS_FOUND_BY(stream_keys), "stream", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers new entries to a consumer of a group if the ID is `>`, and otherwise its pending entries after that ID.", "Needs permission to read and to write the keys. A consumer's idle time may be up to 50 ms too long."),
 };
 /* clang-format on */
 COMMAND_LIST(stream_read_commands, specs);
