@@ -17,7 +17,8 @@ static const char *parse_timeout(const struct cmd *cmd, size_t i, uint64_t *time
   long double seconds;
   if (!parse_long_double(cmd->argv[i], cmd->argl[i], &seconds)) return "ERR timeout is not a float or out of range";
   const long double ms = seconds * 1000;
-  if (ms <= -1 || ms > (long double)LLONG_MAX) return "ERR timeout is negative";
+  if (ms <= -1) return "ERR timeout is negative";
+  if (ms > (long double)LLONG_MAX) return "ERR timeout is out of range";
   *timeout_ms = ms > 0 ? (uint64_t)ms : 0;
   *timeout_ms += (long double)*timeout_ms < ms;
   return NULL;

@@ -7,12 +7,15 @@
 
 /* ---- ZADD ------------------------------------------------------------------------------------------ */
 
-struct add_options {
-  bool nx, xx, gt, lt, ch, incr;
-  size_t first; /* the argument index of the first score */
-};
+static double given_score(const struct cmd *cmd, size_t i) {
+  double score = 0;
+  (void)parse_score(cmd_arg(cmd, i), &score);
+  return score;
+}
 
-static bool take_option(const struct cmd *cmd, struct add_options *o) {
+static const struct zset_add no_options = {.first = 2, .score_words = 1, .score_at = given_score};
+
+static bool take_option(const struct cmd *cmd, struct zset_add *o) {
   const size_t i = o->first;
   bool *option = cmd_is(cmd, i, "nx")     ? &o->nx
                  : cmd_is(cmd, i, "xx")   ? &o->xx
@@ -26,7 +29,7 @@ static bool take_option(const struct cmd *cmd, struct add_options *o) {
 }
 
 /* Returns NULL, or the error to send. */
-static const char *parse_add(const struct cmd *cmd, struct add_options *o) {
+static const char *parse_add(const struct cmd *cmd, struct zset_add *o) {
   double score;
   while (o->first < cmd->argc && take_option(cmd, o)) o->first++;
   const size_t rest = cmd->argc - o->first;
@@ -39,18 +42,17 @@ static const char *parse_add(const struct cmd *cmd, struct add_options *o) {
   return NULL;
 }
 
-static int add_members(struct key_command *e, const struct cmd *cmd, const struct add_options *o,
-                       struct collection *c) {
+int zset_add_members(struct key_command *e, const struct cmd *cmd, const struct zset_add *o, struct collection *c) {
   long long added = 0, changed = 0;
   double score = 0;
   bool accepted = false, stored = false;
-  for (size_t i = o->first; i < cmd->argc; i += 2) {
+  for (size_t i = o->first; i < cmd->argc; i += o->score_words + 1) {
     struct map_entry entry;
-    int rc = map_find(c, cmd_arg(cmd, i + 1), &entry);
+    int rc = map_find(c, cmd_arg(cmd, i + o->score_words), &entry);
     if (rc) return rc;
     if (entry.found ? o->nx : o->xx) continue;
     const double old = zset_score_of(entry.value);
-    (void)parse_score(cmd_arg(cmd, i), &score);
+    score = o->score_at(cmd, i);
     if (entry.found && o->incr) score += old;
     if (isnan(score)) return resp_error(e->reply, "ERR resulting score is not a number (NaN)");
     if (entry.found && ((o->gt && score <= old) || (o->lt && score >= old))) continue;
@@ -70,17 +72,18 @@ static int add_members(struct key_command *e, const struct cmd *cmd, const struc
 }
 
 static int add_without_options(struct key_command *e, const struct cmd *cmd, struct collection *c) {
-  return add_members(e, cmd, &(struct add_options){.first = 2}, c);
+  return zset_add_members(e, cmd, &no_options, c);
 }
 
 static int add(struct key_command *e, const struct cmd *cmd, bool incr) {
-  struct add_options o = {.incr = incr, .first = 2};
+  struct zset_add o = no_options;
   struct collection c;
+  o.incr = incr;
   const char *error = parse_add(cmd, &o);
   if (error) return resp_error(e->reply, "%s", error);
   if (o.first == 2 && !incr) return key_add_elements(e, cmd, VALUE_ZSET, add_without_options);
   int rc = key_open(e, cmd_arg(cmd, 1), VALUE_ZSET, &c);
-  if (rc == DW_OK) rc = add_members(e, cmd, &o, &c);
+  if (rc == DW_OK) rc = zset_add_members(e, cmd, &o, &c);
   collection_close(&c);
   return rc;
 }
@@ -130,13 +133,26 @@ COLLECTION_COMMAND(zmscore, VALUE_ZSET) {
   return rc;
 }
 
-COLLECTION_COMMAND(zrank, VALUE_ZSET) {
+static int reply_rank(struct key_command *e, const struct cmd *cmd, struct collection *c) {
+  const bool with_score = cmd->argc == 4;
   struct map_entry entry;
   uint64_t rank;
   int rc = map_find(c, cmd_arg(cmd, 2), &entry);
-  if (rc || !entry.found) return rc ? rc : resp_nil(e->reply, e->proto);
-  rc = zset_rank(c, zset_score_of(entry.value), cmd_arg(cmd, 2), false, &rank);
-  return rc ? rc : resp_int(e->reply, (long long)(cmd_is(cmd, 0, "zrank") ? rank : c->count - 1 - rank));
+  if (rc) return rc;
+  if (!entry.found) return with_score ? resp_nil_array(e->reply, e->proto) : resp_nil(e->reply, e->proto);
+  const double score = zset_score_of(entry.value);
+  rc = zset_rank(c, score, cmd_arg(cmd, 2), false, &rank);
+  if (rc == DW_OK && with_score) rc = resp_array(e->reply, 2);
+  if (rc == DW_OK) rc = resp_int(e->reply, (long long)(cmd_is(cmd, 0, "zrank") ? rank : c->count - 1 - rank));
+  return rc || !with_score ? rc : resp_double(e->reply, e->proto, score);
+}
+
+static int zrank(struct key_command *e, const struct cmd *cmd) {
+  if (cmd->argc > 4)
+    return resp_error(e->reply, "ERR wrong number of arguments for '%s' command",
+                      resp_find(cmd->argv[0], cmd->argl[0])->name);
+  if (cmd->argc == 4 && !cmd_is(cmd, 3, "withscore")) return resp_error(e->reply, SYNTAX_ERROR);
+  return key_with_collection(e, cmd, VALUE_ZSET, reply_rank);
 }
 
 /* ---- pops ------------------------------------------------------------------------------------------ */
@@ -187,8 +203,8 @@ static struct cmd_spec specs[] = {
     COMMAND("zcard", 2, CMD_READ, PERM_READ, run_read_command, zcard, ONE_KEY, GROUP, "key", "Returns the number of members of a sorted set.", SAME),
     COMMAND("zscore", 3, CMD_READ, PERM_READ, run_read_command, zscore, ONE_KEY, GROUP, "key member", "Returns the score of a member of a sorted set, or nil.", SAME),
     COMMAND("zmscore", -3, CMD_READ, PERM_READ, run_read_command, zmscore, ONE_KEY, GROUP, "key member [member ...]", "Returns the score of each of the members of a sorted set, or nil.", SAME),
-    COMMAND("zrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The lowest score has rank 0.", SAME),
-    COMMAND("zrevrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The highest score has rank 0.", SAME),
+    COMMAND("zrank", -3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member [WITHSCORE]", "Returns the rank of a member of a sorted set, or nil. The lowest score has rank 0.", SAME),
+    COMMAND("zrevrank", -3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member [WITHSCORE]", "Returns the rank of a member of a sorted set, or nil. The highest score has rank 0.", SAME),
     COMMAND("zpopmin", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_pop, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the lowest scores from a sorted set, and returns them with their scores.", SAME),
     COMMAND("zpopmax", -2, CMD_CHANGES, READ_AND_WRITE, run_mergeable_pop, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the highest scores from a sorted set, and returns them with their scores.", SAME),
 };

@@ -13,6 +13,15 @@ bool parse_score(struct slice text, double *score);
  * it sets *out_of_range. Redis parses the bounds of a range and the weights of SORT in this way. */
 bool parse_loose_score(struct slice text, double *score, bool *out_of_range);
 
+/* What ZADD or GEOADD adds. From argument `first` on, each member follows the arguments that give its score. */
+struct zset_add {
+  bool nx, xx, gt, lt, ch, incr;
+  size_t first, score_words;
+  double (*score_at)(const struct cmd *, size_t i); /* the caller has checked these arguments */
+};
+/* Adds the members, saves the sorted set and replies. */
+int zset_add_members(struct key_command *, const struct cmd *, const struct zset_add *, struct collection *);
+
 enum range_kind { BY_RANK, BY_SCORE, BY_LEX };
 
 struct zset_bound {

@@ -35,7 +35,7 @@ static int flushall(struct key_command *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("select", 2, CMD_PIPELINE, ANY_USER, cmd_select, select_database, NO_KEY, "connection", "index", "Switches this connection to another database, numbered 0 to 15.", SAME),
     COMMAND("flushdb", -1, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE | EVERY_KEY, run_write_command, flushdb, NO_KEY, "server", "[ASYNC | SYNC]", "Deletes all keys of the selected database in one commit.",
-            "WATCH treats a flush as a change to every key, including keys that did not exist. Disk space is freed in the background, even with SYNC."),
+            "Disk space is freed in the background, even with SYNC."),
     COMMAND("flushall", -1, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE | EVERY_KEY, run_write_command, flushall, NO_KEY, "server", "[ASYNC | SYNC]", "Deletes all keys of all databases in one commit. Idempotency tokens and reservations are kept.", "Differs from Redis in the same ways as FLUSHDB."),
 };
 /* clang-format on */

@@ -15,16 +15,16 @@ static const struct {
   const char *commands, *first_key, *later_keys; /* later_keys NULL: all keys have the same flags */
 } special[] = {
     {" strlen exists touch type watch object memory hexists hlen hstrlen llen scard sismember xlen zcard ", "RO", NULL},
-    {" setex psetex mset restore ", "OW update", NULL},
+    {" setex psetex mset msetex restore ", "OW update", NULL},
     {" setnx msetnx ", "OW insert", NULL},
-    {" append hsetex hsetnx linsert lpush lpushx rpush rpushx sadd xgroup|create xgroup|createconsumer ", "RW insert",
-     NULL},
+    {" append hsetex hsetnx linsert lpush lpushx pfadd rpush rpushx sadd ", "RW insert", NULL},
+    {" xgroup|create xgroup|createconsumer ", "RW insert", NULL},
     {" hdel lrem ltrim srem zrem zremrangebylex zremrangebyrank zremrangebyscore ", "RW delete", NULL},
     {" xautoclaim xdel xtrim xgroup|delconsumer xgroup|destroy ", "RW delete", NULL},
     {" hexpire hpexpire hexpireat hpexpireat hpersist ", "RW update", NULL},
     {" hmset hset lset zadd xack xadd xclaim xsetid xgroup|setid ", "RW update", NULL},
     {" xreadgroup ", "RO access", NULL},
-    {" del unlink ", "RM delete", NULL},
+    {" del delifeq unlink ", "RM delete", NULL},
     {" lpop rpop blpop brpop lmpop blmpop spop zpopmin zpopmax bzpopmin bzpopmax zmpop bzmpop ", "RW access delete",
      NULL},
     {" getdel hgetdel ", "RW access delete", NULL},
@@ -32,9 +32,12 @@ static const struct {
     {" eval evalsha fcall ", READS_AND_UPDATES, NULL},
     {" rename ", "RW access delete", "OW update"},
     {" renamenx ", "RW access delete", "OW insert"},
-    {" copy sort ", "RO access", "OW update"},
+    {" copy sort georadius georadiusbymember ", "RO access", "OW update"},
     {" lmove blmove rpoplpush brpoplpush smove ", "RW access delete", "RW insert"},
     {" bitop sdiffstore sunionstore zdiffstore zinterstore zunionstore zrangestore ", "OW update", "RO access"},
+    {" geosearchstore ", "OW update", "RO access"},
+    {" pfcount ", "RW access", NULL},
+    {" pfmerge ", "RW access insert", "RO access"},
     {" sinterstore ", "RW update", "RO access"},
 };
 
@@ -96,21 +99,33 @@ static void reply_range(struct buf *out, enum resp_proto proto, const char *flag
 }
 
 /* The argument at `index` is the number of keys, which follow it. */
-static void reply_counted(struct buf *out, enum resp_proto proto, const char *flags, int index) {
+static void reply_counted(struct buf *out, enum resp_proto proto, const char *flags, int index, int step) {
   begin_spec(out, proto, flags, "index", 1);
   reply_field(out, "index", index);
   begin_step(out, proto, "find_keys", "keynum", 3);
   reply_field(out, "keynumidx", 0);
   reply_field(out, "firstkey", 1);
-  reply_field(out, "keystep", 1);
+  reply_field(out, "keystep", step);
 }
 
-/* The keys are the first half of the arguments after STREAMS, which is not before index `from`. */
-static void reply_streams(struct buf *out, enum resp_proto proto, const char *flags, int from) {
+/* The keys follow a keyword that is not before index `from`. */
+static void begin_after_keyword(struct buf *out, enum resp_proto proto, const char *flags, const char *word, int from) {
   begin_spec(out, proto, flags, "keyword", 2);
-  map_add_text(out, "keyword", "STREAMS");
+  map_add_text(out, "keyword", word);
   reply_field(out, "startfrom", from);
+}
+
+/* The keys are the first half of the arguments after STREAMS. */
+static void reply_streams(struct buf *out, enum resp_proto proto, const char *flags, int from) {
+  begin_after_keyword(out, proto, flags, "STREAMS", from);
   reply_range_step(out, proto, -1, 1, 2);
+}
+
+static void reply_geo_destinations(struct buf *out, enum resp_proto proto, const char *flags, int from) {
+  begin_after_keyword(out, proto, flags, "STORE", from);
+  reply_range_step(out, proto, 0, 1, 0);
+  begin_after_keyword(out, proto, flags, "STOREDIST", from);
+  reply_range_step(out, proto, 0, 1, 0);
 }
 
 /* A client must use COMMAND GETKEYS to find these keys. */
@@ -124,22 +139,27 @@ void key_specs_reply(struct buf *out, enum resp_proto proto, const struct cmd_sp
   const char *flags = flags_of(spec, sub, false), *later = flags_of(spec, sub, true);
   const int first = sub ? sub->key : spec->first_key;
   const bool sorts = spec->rights & SORT_PATTERNS;
+  const bool stores_geo = name_is_among(spec->name, " georadius georadiusbymember ");
   const bool has_keys = first || spec->find_keys || spec->flags & CMD_SCRIPT;
-  resp_set(out, proto, has_keys ? 1u + sorts + (later != NULL) : 0);
+  resp_set(out, proto, has_keys ? 1u + sorts + stores_geo + (later != NULL) : 0);
   if (first)
     reply_range(out, proto, flags, first, sub || later ? first : spec->last_key, sub ? 1 : spec->key_step);
   else if (name_is_among(spec->name, " xread xreadgroup "))
     reply_streams(out, proto, flags, spec->flags & CMD_WRITE ? 4 : 1);
   else if (spec->flags & CMD_WRAPS)
     reply_unknown(out, proto, flags);
+  else if (name_is_among(spec->name, " msetex "))
+    reply_counted(out, proto, flags, 1, 2);
   else if (has_keys)
-    reply_counted(out, proto, flags, spec->find_keys == keys_counted_at_1 ? 1 : 2);
+    reply_counted(out, proto, flags, spec->find_keys == keys_counted_at_1 ? 1 : 2, 1);
   if (sorts) reply_unknown(out, proto, flags); /* the keys of BY and GET patterns */
   if (!later) return;
   if (sorts)
     reply_unknown(out, proto, later);
+  else if (stores_geo)
+    reply_geo_destinations(out, proto, later, -spec->arity);
   else if (spec->find_keys)
-    reply_counted(out, proto, later, 2);
+    reply_counted(out, proto, later, 2, 1);
   else
     reply_range(out, proto, later, first + 1, spec->last_key, 1);
 }

@@ -44,7 +44,10 @@ void txn_leave(struct conn *c) {
 }
 
 static enum handled cmd_multi(struct conn *c, const struct cmd *cmd) {
-  if (c->txn.open) return conn_error(c, "ERR MULTI calls can not be nested");
+  if (c->txn.open) {
+    spoil_multi(c);
+    return conn_error(c, "ERR MULTI calls can not be nested");
+  }
   c->txn.open = true;
   c->txn.refused = false;
   return reply_ok(c, cmd);
@@ -133,6 +136,7 @@ static struct job *job_from_queue(const struct conn *c, struct queue_summary *f)
     f->keys += has_keys ? argc : 0;
   }
   j->begin[j->count] = args;
+  j->has_writes = f->writes;
   return j;
 }
 

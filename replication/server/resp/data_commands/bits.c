@@ -96,13 +96,13 @@ static bool first_word(struct bytes value, struct bit_range range, uint64_t *wor
 static int bitcount(struct key_command *e, const struct cmd *cmd) {
   struct bytes value;
   long long start = 0, end = -1, count = 0;
-  const int rc = key_get(e, cmd->argv[1], cmd->argl[1], &value.data, &value.n);
-  if (rc) return rc == DW_NOT_FOUND ? resp_int(e->reply, 0) : rc;
-  if (cmd->argc == 3 || cmd->argc > 5) return resp_error(e->reply, SYNTAX_ERROR);
-  if (cmd->argc > 2 && !(cmd_int(cmd, 2, &start) && cmd_int(cmd, 3, &end))) return resp_error(e->reply, NOT_AN_INTEGER);
-  if (start < 0 && end < start) return resp_int(e->reply, 0);
+  if (cmd->argc > 5) return resp_error(e->reply, SYNTAX_ERROR);
+  if (cmd->argc > 2 && !cmd_int(cmd, 2, &start)) return resp_error(e->reply, NOT_AN_INTEGER);
   const unsigned unit = parse_unit(cmd, 4);
   if (!unit) return resp_error(e->reply, SYNTAX_ERROR);
+  if (cmd->argc > 3 && !cmd_int(cmd, 3, &end)) return resp_error(e->reply, NOT_AN_INTEGER);
+  const int rc = read_bytes(e, cmd, 1, &value);
+  if (rc || (start < 0 && end < start)) return rc ? rc : resp_int(e->reply, 0);
   for (struct bit_range range = range_of(value.n, start, end, unit); range.from < range.to;) {
     uint64_t word;
     const bool whole = first_word(value, range, &word);
@@ -117,14 +117,14 @@ static int bitpos(struct key_command *e, const struct cmd *cmd) {
   long long bit, start = 0, end = -1;
   if (!cmd_int(cmd, 2, &bit)) return resp_error(e->reply, NOT_AN_INTEGER);
   if (bit != 0 && bit != 1) return resp_error(e->reply, "ERR The bit argument must be 1 or 0.");
-  const int rc = key_get(e, cmd->argv[1], cmd->argl[1], &value.data, &value.n);
-  if (rc) return rc == DW_NOT_FOUND ? resp_int(e->reply, -bit) : rc;
   if (cmd->argc > 6) return resp_error(e->reply, SYNTAX_ERROR);
   if (cmd->argc > 3 && !cmd_int(cmd, 3, &start)) return resp_error(e->reply, NOT_AN_INTEGER);
   const unsigned unit = parse_unit(cmd, 5);
   const bool has_end = cmd->argc > 4;
   if (!unit) return resp_error(e->reply, SYNTAX_ERROR);
   if (has_end && !cmd_int(cmd, 4, &end)) return resp_error(e->reply, NOT_AN_INTEGER);
+  const int rc = key_get(e, cmd->argv[1], cmd->argl[1], &value.data, &value.n);
+  if (rc) return rc == DW_NOT_FOUND ? resp_int(e->reply, -bit) : rc;
   struct bit_range range = range_of(value.n, start, end, unit);
   while (range.from < range.to && bit_at(value, range.from) != bit) {
     uint64_t word;
@@ -306,7 +306,7 @@ static int bitfield(struct key_command *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("setbit", 4, CMD_WRITES, READ_AND_WRITE, run_mergeable_write, setbit, ONE_KEY, "bitmap", "key offset value", "Sets one bit of a string to 0 or 1, and returns the previous bit.", "The offset must be below 2^29. Writes the whole value to the WAL again, as SETRANGE does."),
     COMMAND("getbit", 3, CMD_READ, PERM_READ, run_read_command, getbit, ONE_KEY, "bitmap", "key offset", "Returns one bit of a string.", READS_ALL),
-    COMMAND("bitcount", -2, CMD_READ, PERM_READ, run_read_command, bitcount, ONE_KEY, "bitmap", "key [start end [BYTE | BIT]]", "Returns how many bits of a string, or of a part of it, are 1.", READS_ALL),
+    COMMAND("bitcount", -2, CMD_READ, PERM_READ, run_read_command, bitcount, ONE_KEY, "bitmap", "key [start [end [BYTE | BIT]]]", "Returns how many bits of a string, or of a part of it, are 1.", READS_ALL),
     COMMAND("bitpos", -3, CMD_READ, PERM_READ, run_read_command, bitpos, ONE_KEY, "bitmap", "key bit [start [end [BYTE | BIT]]]", "Returns the offset of the first bit of a string that has the given value.", READS_ALL),
     COMMAND("bitop", -4, CMD_WRITES, READ_AND_WRITE | STORES_RESULT, run_write_command, bitop, KEYS_FROM_SECOND, "bitmap", "operation destkey key [key ...]", "Combines strings with AND, OR or XOR, or inverts one with NOT. Stores the result and returns its length.", SAME),
     COMMAND("bitfield", -2, CMD_WRITES, READ_AND_WRITE, run_write_command, bitfield, ONE_KEY, "bitmap", "key [GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW mode ...]", "Reads, sets and increments integers of any width inside a string. The overflow mode is WRAP, SAT or FAIL.", "Can write only below offset 2^29, and writes the whole value to the WAL again. Needs the write permission even if it only reads."),

@@ -37,9 +37,9 @@ static bool parse_expiry_option(const struct cmd *cmd, size_t i, struct expiry_a
   return true;
 }
 
-struct value_options value_options(const struct cmd *cmd, bool of_set) {
+static struct value_options parse_value_options(const struct cmd *cmd, size_t first, bool of_set) {
   struct value_options o = {0};
-  for (size_t i = of_set ? 3 : 2; i < cmd->argc && !o.syntax_error; i++) {
+  for (size_t i = first; i < cmd->argc && !o.syntax_error; i++) {
     if (parse_expiry_option(cmd, i, &o.expiry_arg))
       i++;
     else if (of_set && cmd_is(cmd, i, "NX"))
@@ -60,6 +60,14 @@ struct value_options value_options(const struct cmd *cmd, bool of_set) {
   o.reads_value = o.get || o.if_equal;
   o.syntax_error |= o.nx + o.xx + (o.if_equal != 0) > 1 || (o.expiry_arg.at && (o.keep_ttl || o.persist));
   return o;
+}
+
+struct value_options value_options(const struct cmd *cmd, bool of_set) {
+  return parse_value_options(cmd, of_set ? 3 : 2, of_set);
+}
+
+struct value_options set_options_from(const struct cmd *cmd, size_t first) {
+  return parse_value_options(cmd, first, true);
 }
 
 /* ---- changing an expiry time ----------------------------------------------------------------------- */

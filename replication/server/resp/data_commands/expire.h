@@ -1,4 +1,4 @@
-/* Parsing of expiry arguments, and of the options of SET and GETEX. Any thread may call these functions. */
+/* Parsing of expiry arguments, and of the options of SET, MSETEX and GETEX. Any thread may call these functions. */
 #ifndef DW_RESP_DATA_COMMANDS_EXPIRE_H
 #define DW_RESP_DATA_COMMANDS_EXPIRE_H
 
@@ -24,6 +24,7 @@ struct value_options {
   size_t if_equal;  /* the argument index of the value that IFEQ requires, or 0 */
   struct expiry_arg expiry_arg;
 };
-struct value_options value_options(const struct cmd *, bool of_set); /* of_set: SET; otherwise GETEX */
+struct value_options value_options(const struct cmd *, bool of_set);     /* of_set: SET; otherwise GETEX */
+struct value_options set_options_from(const struct cmd *, size_t first); /* SET's options, from that argument on */
 
 #endif

@@ -71,6 +71,15 @@ static int getdel(struct key_command *e, const struct cmd *cmd) {
   return rc || !found ? rc : key_delete(e, cmd->argv[1], cmd->argl[1]);
 }
 
+static int delifeq(struct key_command *e, const struct cmd *cmd) {
+  struct slice old;
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old.data, &old.n);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (rc || !slice_equal(old, (struct slice){cmd->argv[2], cmd->argl[2]})) return resp_int(e->reply, 0);
+  rc = key_delete(e, cmd->argv[1], cmd->argl[1]);
+  return rc ? rc : resp_int(e->reply, 1);
+}
+
 /* ---- MSET ------------------------------------------------------------------------------------------ */
 
 static int put_all(struct key_command *e, const struct cmd *cmd) {
@@ -93,6 +102,36 @@ static int msetnx(struct key_command *e, const struct cmd *cmd) {
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
   rc = put_all(e, cmd);
   return rc ? rc : resp_int(e->reply, 1);
+}
+
+/* The range is empty if argument 1 is not a number of pairs that the command has. */
+static struct key_range counted_pairs(const struct cmd *cmd) {
+  uint64_t pairs = 0;
+  (void)cmd_number(cmd, 1, 1, (cmd->argc - 2) / 2, &pairs);
+  return (struct key_range){2, 2 + 2 * (size_t)pairs, 2, 0};
+}
+
+static int msetex(struct key_command *e, const struct cmd *cmd) {
+  const struct key_range keys = counted_pairs(cmd);
+  if (!cmd_number(cmd, 1, 1, INT_MAX, &(uint64_t){0}))
+    return resp_error(e->reply, "ERR invalid numkeys value or out of range");
+  const struct value_options o = set_options_from(cmd, keys.end);
+  if (keys.first == keys.end || o.syntax_error || o.reads_value) return resp_error(e->reply, SYNTAX_ERROR);
+  const uint64_t deadline_ms = o.expiry_arg.at ? expiry_arg_time(cmd, o.expiry_arg, key_command_now_ms(e)) : 0;
+  if (o.expiry_arg.at && !deadline_ms) return expiry_arg_error(e->reply, cmd, o.expiry_arg);
+  for (size_t i = keys.first; (o.nx || o.xx) && i < keys.end; i += 2) {
+    const int rc = key_exists(e, cmd->argv[i], cmd->argl[i]);
+    if (rc && rc != DW_NOT_FOUND) return rc;
+    if (rc == DW_OK ? o.nx : o.xx) return resp_int(e->reply, 0);
+  }
+  for (size_t i = keys.first; i < keys.end; i += 2) {
+    int rc = o.keep_ttl ? key_exists(e, cmd->argv[i], cmd->argl[i]) : DW_OK;
+    if (rc == DW_OK || rc == DW_NOT_FOUND)
+      rc = key_put_until(e, cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1],
+                         o.keep_ttl ? e->deadline_ms : deadline_ms);
+    if (rc) return rc;
+  }
+  return resp_int(e->reply, 1);
 }
 
 /* ---- parts of values ------------------------------------------------------------------------------- */
@@ -169,10 +208,14 @@ static struct cmd_spec specs[] = {
     COMMAND("setnx", 3, CMD_WRITES, PERM_WRITE, run_write_command, setnx, ONE_KEY, "string", "key value", "Sets the value of a key only if the key does not exist.", SAME),
     COMMAND("getset", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, getset, ONE_KEY, "string", "key value", "Sets the value of a key and returns the previous value.", SAME),
     COMMAND("getdel", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, getdel, ONE_KEY, "string", "key", "Deletes a key and returns the value that it had.", SAME),
+    COMMAND("delifeq", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, delifeq, ONE_KEY, "string", "key value", "Deletes a key only if it has that value, and returns 1 if it did.", "Needs permission to read and to write the key."),
     COMMAND("mset", -3, CMD_WRITES, PERM_WRITE, cmd_mset, mset, KEYS_AND_VALUES, "string", "key value [key value ...]",
             "Sets the values of several keys in one commit.", SAME),
     COMMAND("msetnx", -3, CMD_WRITES, PERM_WRITE, run_write_command, msetnx, KEYS_AND_VALUES, "string", "key value [key value ...]",
             "Sets the values of several keys in one commit, but only if none of the keys exists.", SAME),
+    COMMAND("msetex", -4, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, msetex, KEYS_FOUND_BY(counted_pairs), "string",
+            "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+            "Sets the values and the expiry time of several keys in one commit, and returns 1 if it did. NX writes only if none of the keys exists, and XX only if all do.", SAME),
     COMMAND("append", 3, CMD_WRITES, PERM_WRITE, run_mergeable_write, string_append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", "Writes the whole value to the WAL again, unless it is a [long string](../guides/long-commands.md#long-strings)."),
     COMMAND("setrange", 4, CMD_WRITES, PERM_WRITE, run_mergeable_write, setrange, ONE_KEY, "string", "key offset value",
             "Overwrites a key's value from the given byte offset and returns the new length.", "Writes the whole value to the WAL again, once for each transaction, script or run of pipelined SETRANGEs."),
