@@ -27,6 +27,7 @@ from processes import HOST, Processes, await_, free_ports
 CONSTANT = """
 strlen string; getrange string 100 199; substr string 100 199; setrange string 100 x; append string x; set t {i}; setex t 999 v
 psetex t 999999 v; setnx t v; get t; mget t t; getset t v; getex t; getdel t; mset t v; msetnx t v; incr n; decr n; incrby n 2; decrby n 2
+msetex 1 t v ex 999; delifeq t v; pfadd u {e}; pfcount u; pfmerge u2 u
 incrbyfloat f 1; setbit string {i} 1; getbit string {i}; bitfield string incrby u8 0 1; bitfield_ro string get u8 0
 exists h; touch h; type h; unlink copy:h; rename copy:h t; renamenx copy:h t{i}; move copy:h 1; object encoding h; ttl h; pttl h
 expire h 9999{i}; pexpire h 9999999{i}; expireat h 9999{i}00000; pexpireat h 9999{i}00000000; expiretime h; pexpiretime h; persist h
@@ -38,6 +39,9 @@ zscore z {e}; zmscore z {e}; zcard z; zrank z {e}; zrevrank z {e}; zcount z 100 
 zrevrange z {i} {i}; zrangebyscore z {i} {i}; zrevrangebyscore z {i} {i}; zrangebylex lex [{e} [{e}; zrevrangebylex lex [{e} [{e}
 zscan z 0; zrandmember z; zadd z 0.{i} new{i}; zincrby z 1 {e}; zrem z {e}; zpopmin z; zpopmax z; zmpop 1 z min; bzpopmin z 1
 bzpopmax z 1; bzmpop 1 1 z min
+geoadd z 1 1 {e}; geopos z {e}; geohash z {e}; geodist z {e} {e}; geosearch z fromlonlat 9 9 byradius 1 km; georadius z 9 9 1 km
+geosearchstore t z fromlonlat 9 9 bybox 1 1 km; georadius_ro z 9 9 1 km; georadiusbymember z {e} 1 m count 1 any
+georadiusbymember_ro z {e} 1 m count 1 any
 lpush l v; rpush l v; lpushx l v; rpushx l v; llen l; lpop l; rpop l; lmove l l left right; rpoplpush l l; lmpop 1 l left; blpop l 1
 brpop l 1; blmove l l left right 1; brpoplpush l l 1; blmpop 1 1 l left
 xadd x * f v; xlen x; xrange x {i} + count 1; xrevrange x {i} - count 1; xread count 1 streams x {i}; xgroup createconsumer x g {e}
@@ -54,7 +58,7 @@ zdiffstore t 2 z z2; zpopmin copy:z {i}; lindex l {i}; lset l {i} v; lrange l 0 
 linsert copy:l before {e} v; lrem copy:l 1 {e}; xrange x - +; xtrim copy:x maxlen {i}
 """
 NOT_MEASURED = {"lcs": "it is quadratic by definition", "restore": "its argument is as large as the key", "wait": "it has no key"}
-GROUPS = {"string", "bitmap", "generic", "hash", "set", "sorted-set", "list", "stream"}
+GROUPS = {"string", "bitmap", "generic", "hash", "set", "sorted-set", "list", "stream", "geo", "hyperloglog"}
 RUNS = {True: 40, False: 1}  # in one measurement, by whether the cost is constant
 
 

@@ -13,11 +13,13 @@ from nodes import Client, use_programs  # noqa: E402
 from processes import Processes  # noqa: E402
 from versus_replies import elements  # noqa: E402
 
-CATEGORIES = ["hash", "list", "set", "sortedset", "stream", "bitmap", "blocking"]
+CATEGORIES = ["hash", "list", "set", "sortedset", "stream", "bitmap", "blocking", "geo", "hyperloglog"]
+LEFT_OUT = {"pfdebug", "pfselftest", "zrank", "zrevrank"}  # the last two have gained an option since Redis 7.0
 COMPARED_WORDS = {"write", "readonly", "blocking", "movablekeys", "@dangerous", *(f"@{name}" for name in CATEGORIES)}
 KEY_EXAMPLES = """BITOP AND d a b,LCS a b,BLPOP a b 0,LMOVE a b LEFT LEFT,LMPOP 2 a b LEFT,BZMPOP 0 2 a b MIN,SMOVE a b m,SDIFFSTORE d a b
 SINTERCARD 2 a b LIMIT 1,ZUNIONSTORE d 2 a b WEIGHTS 1 2,ZRANGESTORE d a 0 1,ZDIFF 3 a b,ZDIFF x a,SORT a,SORT a LIMIT 0 1 STORE d,SORT_RO a BY x
-XREAD COUNT 1 STREAMS a b 0 0,XREADGROUP GROUP g c STREAMS a >,XGROUP CREATE a g 0,XINFO STREAM a,BITFIELD a SET u8 0 1"""
+XREAD COUNT 1 STREAMS a b 0 0,XREADGROUP GROUP g c STREAMS a >,XGROUP CREATE a g 0,XINFO STREAM a,BITFIELD a SET u8 0 1
+PFMERGE d a b,PFCOUNT a b,GEOSEARCHSTORE d a FROMMEMBER m BYRADIUS 1 m,GEORADIUS a 1 2 3 m STORE d,GEORADIUSBYMEMBER a m 3 m ASC STOREDIST d"""
 
 
 def decode(reply):
@@ -43,7 +45,7 @@ use_programs(BUILD)
 with Processes("commands") as processes:
     redis, ours = (Client(port) for port in start_both(processes))
     names = {name for category in CATEGORIES for name in ask(redis, f"ACL CAT {category}") if not name.endswith("|help")}
-    found = [(name, description(redis, name), description(ours, name)) for name in sorted({*names, "lcs", "dump", "restore"})]
+    found = [(name, description(redis, name), description(ours, name)) for name in sorted({*names, "lcs", "dump", "restore"} - LEFT_OUT)]
     for example in KEY_EXAMPLES.replace("\n", ",").split(","):
         found.append((example, *(ask(server, f"COMMAND GETKEYSANDFLAGS {example}") for server in (redis, ours))))
     different = [f"{what}\n  Redis says    {theirs}\n  dabbawal says {mine}" for what, theirs, mine in found if theirs != mine]

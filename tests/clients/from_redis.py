@@ -173,14 +173,14 @@ def refused_entries_are_named():
         assert text in said, said
     assert_equal()
     assert say(NODE, "KEYS other:*") == [[]]
-    say(REDIS, "MULTI", "PFADD other:log a", "SET other:lost 1", "EXEC")
+    say(REDIS, "MULTI", "SWAPDB 14 15", "SET other:lost 1", "EXEC")
     said = load(DIR / "appendonlydir", code=1)
-    for text in ("(key 'other:set' of", "(key 'other:log' of", "(key 'other:lost' of", "not supported: PFADD (1)"):
+    for text in ("(key 'other:set' of", "(key 'other:lost' of", "not supported: SWAPDB (1)"):
         assert text in said, said
     assert_equal()
     assert "key 'k' of database 0: the RDB type 99 is unknown" in load("-", stdin=b"REDIS0099\xfe\0\x63\1k", code=1)
     assert "not an integer" in load("-", stdin=as_file("MULTI", "SET a x", "INCR a", "EXEC"), code=1)
-    load("-", stdin=as_file("SELECT 0", "SET a 0", "MULTI", "SELECT 2", "PFADD h v", "EXEC", "SET a 2"), code=1)
+    load("-", stdin=as_file("SELECT 0", "SET a 0", "MULTI", "SELECT 2", "JSON.SET h v", "EXEC", "SET a 2"), code=1)
     assert contents(NODE) == {(0, b"a"): (b"0", b"-1"), (2, b"a"): (b"2", b"-1")}, "the SELECT of a refused transaction counts"
 
 

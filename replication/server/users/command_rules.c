@@ -16,7 +16,8 @@ struct rule {
 };
 
 const char *rule_category_name(size_t category) {
-  static const char *const names[] = {"dangerous", "hash", "list", "set", "sortedset", "stream", "bitmap", "blocking"};
+  static const char *const names[] = {"dangerous", "hash",   "list",     "set", "sortedset",
+                                      "stream",    "bitmap", "blocking", "geo", "hyperloglog"};
   return category < sizeof names / sizeof *names ? names[category] : NULL;
 }
 

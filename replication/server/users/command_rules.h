@@ -12,7 +12,18 @@
 #include "replication/server/users/user_record.h"
 
 /* The categories that are not permissions. Rules can deny them, and undo a denial. */
-enum rule_category { IN_DANGEROUS, IN_HASH, IN_LIST, IN_SET, IN_SORTED_SET, IN_STREAM, IN_BITMAP, IN_BLOCKING };
+enum rule_category {
+  IN_DANGEROUS,
+  IN_HASH,
+  IN_LIST,
+  IN_SET,
+  IN_SORTED_SET,
+  IN_STREAM,
+  IN_BITMAP,
+  IN_BLOCKING,
+  IN_GEO,
+  IN_HYPERLOGLOG
+};
 const char *rule_category_name(size_t category); /* NULL after the last one */
 
 #define ACL_COMMAND_NAME_BYTES 64u

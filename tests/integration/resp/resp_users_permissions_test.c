@@ -331,7 +331,7 @@ static void check_denial(int app, const struct cmd_spec *spec, const struct subc
   size_t argl[8] = {spec->name_n};
   const bool needs_key = strcmp(spec->name, "dw.erased") == 0; /* without one, every user may run it */
   const struct cmd cmd = {(size_t)abs(sub ? sub->arity : spec->arity) + needs_key, argv, argl};
-  char line[100];
+  char line[160];
   size_t n = (size_t)snprintf(line, sizeof line, "%s", spec->name);
   for (size_t i = 1; i < cmd.argc; i++) {
     const char *word = sub && i == 1 ? sub->name : "+switch-master"; /* a channel that is open to every user */

@@ -111,6 +111,7 @@ static void publish_string(struct publisher *p, struct change_reader *r, const s
   case STRING_SETRANGE: publish(p, EVENTS_STRING, "setrange", key); break;
   case STRING_SETBIT: publish(p, EVENTS_STRING, "setbit", key); break;
   case STRING_INCRBYFLOAT: publish(p, EVENTS_STRING, "incrbyfloat", key); break;
+  case STRING_PFADD: publish(p, EVENTS_STRING, "pfadd", key); break;
   case STRING_EXPIRY: publish(p, EVENTS_GENERIC, c->head.deadline_ms ? "expire" : "persist", key); break;
   case STRING_RENAME:
   case STRING_MOVE: publish_rename(p, p->command == STRING_MOVE, take_deleted_key(r), key); break;

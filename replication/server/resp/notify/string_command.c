@@ -10,6 +10,8 @@ enum string_command string_command_of(const struct cmd *cmd) {
              {"setbit", STRING_SETBIT},
              {"bitfield", STRING_SETBIT},
              {"incrbyfloat", STRING_INCRBYFLOAT},
+             {"pfadd", STRING_PFADD},
+             {"pfmerge", STRING_PFADD},
              {"expire", STRING_EXPIRY},
              {"pexpire", STRING_EXPIRY},
              {"expireat", STRING_EXPIRY},

@@ -20,6 +20,7 @@ enum string_command {
   STRING_MOVE,
   STRING_COPY,
   STRING_RESTORE,
+  STRING_PFADD,
   STRING_COMMANDS
 };
 

@@ -98,6 +98,8 @@ static const struct {
                 {"set", "Sets"},
                 {"sorted-set", "Sorted sets"},
                 {"stream", "Streams"},
+                {"geo", "Geo"},
+                {"hyperloglog", "HyperLogLog"},
                 {"generic", "Keys, expiry and WAIT"},
                 {"transactions", "Transactions"},
                 {"scripting", "Lua scripts"},

@@ -169,7 +169,7 @@ START_TEST(every_command_that_writes_uses_the_token_up) {
 END_TEST
 
 START_TEST(commands_that_may_be_writes_use_the_token_up_and_reads_do_not) {
-  static const char *const writes[] = {"PFADD h v",     "EXEC",    "ACL SETUSER x on >p +@all ~*",
+  static const char *const writes[] = {"JSON.SET h v",  "EXEC",    "ACL SETUSER x on >p +@all ~*",
                                        "ACL DELUSER x", "DW.GOON", "DISCARD"};
   for (size_t i = 0; i < sizeof writes / sizeof *writes; i++) {
     const struct token t = new_token();
