@@ -217,7 +217,7 @@ const struct recent_write *recent_writes_find_skipping_deletes(const struct rece
   const bool found = i != NONE && i >= t->first;
   while (r != NONE && r >= t->first && (!found || r > i)) {
     const struct recent_write *c = change_at(t, r);
-    if (range_has(t, c, key, klen)) return c;
+    if (c->lsn <= since && range_has(t, c, key, klen)) return c;
     r = c->older;
   }
   return found ? change_at(t, i) : NULL;

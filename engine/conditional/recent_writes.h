@@ -42,7 +42,7 @@ size_t recent_writes_bytes(const struct recent_writes *); /* the memory in use *
  * covers the key. Returns NULL if there is none after the floor. The entry and its bytes are valid until the next
  * add. */
 const struct recent_write *recent_writes_find(const struct recent_writes *, const void *key, size_t klen);
-/* Like recent_writes_find, but skips deletes of this single key that are later than `since`. */
+/* Like recent_writes_find, but skips deletes and range deletes that are later than `since`. */
 const struct recent_write *recent_writes_find_skipping_deletes(const struct recent_writes *, const void *key,
                                                                size_t klen, dw_lsn since);
 const uint8_t *recent_writes_value(const struct recent_writes *,

@@ -71,7 +71,7 @@ START_TEST(a_flush_is_one_commit_that_changes_every_key_and_leaves_readers_their
   restart();
   node_follow(follower, primary);
   node_open(follower);
-  talk(fd, "SET recent 1\r\nEXISTS k1 k2\r\nWATCH never\r\n", OK ":2\r\n" OK); /* in front of the files, and cached */
+  talk(fd, "SET recent 1\r\nEXISTS k1 k2\r\nWATCH k1\r\n", OK ":2\r\n" OK); /* in front of the files, and cached */
   await_same(primary, follower);
   const long long before = talk_int(fd, "DW.LSN\r\n");
   ck_assert_int_eq(dw_iter_create(primary->e, NULL, &it), DW_OK);
