@@ -43,7 +43,14 @@ static int echo(struct key_command *e, const struct cmd *cmd) {
   return cmd->argc == 1 ? resp_simple(e->reply, "PONG") : key_reply_value(e, DW_OK, cmd->argv[1], cmd->argl[1]);
 }
 
+/* WAIT or WAITAOF. A script cannot wait, and no node has its writes before it ends. */
+static int wait_in_vain(struct key_command *e, const struct cmd *cmd) {
+  static const char two_zeros[] = "*2\r\n:0\r\n:0\r\n";
+  return cmd_is(cmd, 0, "wait") ? resp_int(e->reply, 0) : resp_raw(e->reply, two_zeros, sizeof two_zeros - 1);
+}
+
 static key_command_fn edit_for_script(const struct cmd *cmd) {
+  if (cmd_is(cmd, 0, "wait") || cmd_is(cmd, 0, "waitaof")) return wait_in_vain;
   if (cmd_is(cmd, 0, "time")) return time_now;
   return cmd_is(cmd, 0, "ping") || cmd_is(cmd, 0, "echo") ? echo : key_command_of(cmd);
 }
