@@ -3,15 +3,18 @@
 Each seed generates a sequence of string, key and transaction commands from two connections over a few keys, in RESP2 or RESP3, one
 at a time or pipelined, some with invalid arguments. Half of the sequences use TTLs and several databases. Two thirds also use the
 commands of one module in versus_types/ or of all of them, some inside scripts. The differences that
-docs/reference/commands.md documents are left out: WATCH together with a flush, empty keys, and values over 64 MiB.
+docs/reference/commands.md documents are left out: empty keys, and values over 64 MiB.
+
+The peer is Redis 7.0 or Valkey. Valkey gets only the modules that name it, because it words some other errors and numbers differently.
 
 The two servers never receive a command at the same moment. Expiry times are therefore far in the past or the future, relative TTLs
 are distinct multiples of STEP, and a time in a reply may differ by less than half a STEP. A key that is meant to expire gets a TTL
 of one millisecond, and the test waits until it has expired on both servers.
 
-usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES] [--types MODULE,...]
+usage: versus.py SOURCE_DIR BUILD_DIR [PEER] [--seed FIRST] [--count SEQUENCES] [--types MODULE,...]
 """
 # test:
+# test: -- valkey
 
 import argparse
 import os
@@ -20,16 +23,17 @@ import sys
 parser = argparse.ArgumentParser()
 parser.add_argument("source")
 parser.add_argument("build")
+parser.add_argument("peer", nargs="?", default="redis", choices=["redis", "valkey"])
 parser.add_argument("--seed", type=int, default=1)
 parser.add_argument("--count", type=int, default=200)
 parser.add_argument("--types", help="use only these modules of versus_types/, in every sequence")
 options = parser.parse_args()
 sys.path.insert(0, f"{options.source}/tests/support")
-from beside_redis import connect, start_both  # noqa: E402
+from beside_redis import connect, start_both, valkey_path  # noqa: E402
 from nodes import Client, attempt, use_programs  # noqa: E402
 from processes import Processes, await_  # noqa: E402
-from versus_replies import header  # noqa: E402
-from versus_sequences import EXCHANGE, Generator, difference, short, show  # noqa: E402
+from versus_replies import header, same_scores  # noqa: E402
+from versus_sequences import COMPARE, EXCHANGE, Generator, difference, short, show  # noqa: E402
 
 
 def ask(port, command):
@@ -50,12 +54,23 @@ def exchange(ports, key):
             assert reply == b"+OK\r\n", (reply, dump)
 
 
+def without_nested_multi(commands, in_multi):
+    """It fails the transaction on a node but not on Redis. Also returns whether a transaction is open afterwards."""
+    kept = []
+    for command in commands:
+        words = [command[0].upper(), *command[1:]]
+        if words != [b"MULTI"] or not in_multi:
+            kept.append(command)
+        in_multi = words == [b"MULTI"] or (in_multi and words[0] != b"EXEC" and words != [b"DISCARD"])
+    return kept, in_multi
+
+
 def run(seed, ports, scripts):
     """Returns how many commands both have answered in the same way. Ends the program if they have not."""
-    generator = Generator(seed, scripts, options.types)
+    generator = Generator(seed, scripts, options.types, options.peer)
     protocol, sent = generator.r.choice([2, 3]), []
     both = [[connect(port, protocol) for _ in range(2)] for port in ports]
-    queued, earlier = [[], []], []
+    queued, earlier, in_multi = [[], []], [], [False, False]
     for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
         if who == EXCHANGE:
             sent.append(("(exchanged with DUMP and RESTORE)", commands))
@@ -67,10 +82,11 @@ def run(seed, ports, scripts):
             for port in ports:
                 run_out(port, commands)
             continue
+        pipeline, in_multi[who] = without_nested_multi(commands, in_multi[who])
         for server in both:
-            server[who].send(*commands)
-        for command in commands:
-            sent.append(("AB"[who] + ("" if command is commands[0] else "+"), command))
+            server[who].send(*pipeline)
+        for command in pipeline:
+            sent.append(("AB"[who] + ("" if command is pipeline[0] else "+"), command))
             redis, ours = (attempt(server[who].raw) or b"(closed)" for server in both)
             name = command[0].upper()
             if redis == ours == b"+QUEUED\r\n":
@@ -82,15 +98,17 @@ def run(seed, ports, scripts):
             if found:
                 print(*(f"{label}\t{show(words)}" for label, words in sent), sep="\n", flush=True)
                 sys.exit(f"seed {seed}, RESP{protocol}: in the last of these commands of connections A and B (+: sent with the one before)\n"
-                         f"the command   {show(found[0])}\nRedis says    {short(found[1])}\ndabbawal says {short(found[2])}")
+                         f"the command   {show(found[0])}\nthe peer says {short(found[1])}\ndabbawal says {short(found[2])}")
     for connection in (*both[0], *both[1]):
         connection.close()
     return len(sent)
 
 
+if options.peer == "valkey":
+    COMPARE[b"ZRANGE"] = same_scores
 use_programs(options.build)
 with Processes("versus") as processes:
-    ports = start_both(processes)
+    ports = start_both(processes, path=valkey_path(options.build) if options.peer == "valkey" else None)
     has_lua = os.environ.get("DW_LUA") != "OFF"  # asking the node would skip the scripts if EVAL were broken
     total = sum(run(seed, ports, has_lua) for seed in range(options.seed, options.seed + options.count))
     print(f"{total} commands in {options.count} sequences: the same replies")

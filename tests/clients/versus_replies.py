@@ -41,3 +41,9 @@ def any_order(_command, redis, ours, _earlier):
 
 def pairs_in_any_order(_command, redis, ours, _earlier):
     return header(redis) == header(ours) and bool(elements(redis)) and sorted(pairs(redis)) == sorted(pairs(ours))
+
+
+def same_scores(_command, redis, ours, _earlier):
+    """Compares members and their scores. Valkey writes a score with as few digits as possible."""
+    theirs, mine = ([(member, float(score.split()[-1].lstrip(b","))) for member, score in pairs(reply)] for reply in (redis, ours))
+    return theirs == mine

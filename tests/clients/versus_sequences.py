@@ -39,14 +39,15 @@ NOT_IN_SCRIPTS |= {b"BLPOP", b"BRPOP", b"BLMOVE", b"BRPOPLPUSH", b"BZPOPMIN", b"
 class Generator:
     WHOLE, ODD, REAL, BINARY = WHOLE, ODD, REAL, BINARY
 
-    def __init__(self, seed, scripts, only=None):
-        """`only` names the modules that every sequence uses, separated by commas."""
+    def __init__(self, seed, scripts, only=None, peer=None):
+        """`only` names the modules that every sequence uses, separated by commas. Otherwise `peer` may select them."""
         self.r = random.Random(seed)
-        self.scripts = scripts
-        self.modules = [MODULES[name] for name in (only.split(",") if only else MODULES)]
+        self.scripts = scripts and peer != "valkey"
+        names = [name for name, module in MODULES.items() if peer in (None, getattr(module, "PEER", "redis"))]
+        self.modules = [MODULES[name] for name in (only.split(",") if only else names)]
         choice = seed // 3 % (len(self.modules) + 1)
-        self.types = [] if seed % 3 == 0 and not only else self.modules[choice:choice + 1] or self.modules
-        self.generic_share = 0.5 if choice == len(self.modules) else 0.2
+        self.types = [] if seed % 3 == 0 and not only and peer != "valkey" else self.modules[choice:choice + 1] or self.modules
+        self.generic_share = 0 if peer == "valkey" else 0.5 if choice == len(self.modules) else 0.2
         self.member_count = self.r.choice([6, 6, 70, 200])
         self.state = {}  # what the modules remember during one sequence
         self.large = self.r.random() < 0.2  # in some sequences, since they take most of the time

@@ -26,6 +26,15 @@ class Redis(RespServer):
         return attempt(self.call, "PING")
 
 
+def valkey_path(build):
+    """Returns the Valkey of `./dw setup full`. Without it, the test ends as skipped."""
+    path = os.path.abspath(f"{build}/../peers/valkey/bin/valkey-server")
+    if not os.path.exists(path):
+        print("skipped: Valkey is not installed; run ./dw setup full")
+        sys.exit(0)
+    return path
+
+
 def connect(port, protocol):
     client = Client(port)
     if protocol == 3:
@@ -33,6 +42,6 @@ def connect(port, protocol):
     return client
 
 
-def start_both(processes, *redis_flags):
+def start_both(processes, *redis_flags, path=None):
     """Returns their ports, Redis's first. The node's directory is `data`."""
-    return Redis(processes).start(*redis_flags).resp, Node(processes, "data").start("--durability=os").resp
+    return Redis(processes, path).start(*redis_flags).resp, Node(processes, "data").start("--durability=os").resp

@@ -8,6 +8,7 @@ A module defines:
   COMPARE        Maps a command name to a function (command, redis, ours, earlier) that returns whether two replies are equivalent. It
                  is called only if they differ and neither is an error. `earlier` lists the commands that have run before, each as
                  (command, our reply), so a random reply can be checked against the contents that were read just before it.
+  PEER           Optional. It is "valkey" if versus.py must compare these commands with Valkey instead of Redis 7.0.
 
 versus_sequences.py adds pipelines, transactions, scripts, keys of other types, and the commands that work on any key.
 """

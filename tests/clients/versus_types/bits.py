@@ -23,11 +23,12 @@ def offset(g):
 
 
 def place(g):
-    return g.place() if g.r.random() < 0.3 else b"%d" % g.r.randrange(-12, g.r.choice([12, 600]))
+    return g.r.choice(g.WHOLE) if g.r.random() < 0.3 else b"%d" % g.r.randrange(-12, g.r.choice([12, 600]))
 
 
 def bit_range(g):
-    return [place(g), place(g), g.r.choice([b"BIT", b"bit", b"BYTE", b"x"]), b"x"][:g.r.choice([0, 1, 2, 2, 3, 3, 3, 3, 4])]
+    """Redis 7.0 checks these arguments only after the key, so newer_commands.py has the invalid ones."""
+    return [place(g), place(g), g.r.choice([b"BIT", b"bit", b"BYTE"])][:g.r.choice([0, 2, 2, 3, 3, 3])]
 
 
 def field_operation(g, verbs):
@@ -59,8 +60,8 @@ def command(g):
         lambda: [b"SETBIT", k(), offset(g), r.choice([*5 * [b"0", b"1"], b"2", b"-1", b"x"])],
         lambda: [[b"SETBIT", b"a", offset(g), r.choice([b"0", b"1"])] for _ in range(4)],
         lambda: [b"GETBIT", k(), offset(g)],
-        lambda: [b"BITCOUNT", k(), *bit_range(g)],
-        lambda: [b"BITPOS", k(), r.choice([*5 * [b"0", b"1"], b"2", b"x"]), *bit_range(g)],
+        lambda: [[b"BITCOUNT", k(), *bit_range(g)]],
+        lambda: [[b"BITPOS", k(), r.choice([*5 * [b"0", b"1"], b"2", b"x"]), *bit_range(g)]],
         lambda: [b"BITOP", r.choice([b"AND", b"or", b"XOR", b"NOT", b"x"]), k(), *g.keys()],
         lambda: [b"BITFIELD", k(), *fields(g, [b"GET", b"SET", b"INCRBY", b"OVERFLOW"])],
         lambda: [b"BITFIELD", k(), *fields(g, [b"SET", b"INCRBY", b"OVERFLOW"])],

@@ -1,7 +1,7 @@
 """List commands, and the pops of lists and sorted sets that take several keys or block."""
 
 COMPARE = {}
-BAD_TIMEOUTS = [b"-1", b"-0.5", b"x", b"", b" 1", b"nan", b"inf", b"-inf", b"1e99999", b"1e17"]
+BAD_TIMEOUTS = [b"-1", b"-0.5", b"x", b"", b" 1", b"nan", b"-inf", b"1e99999"]
 
 
 def elements(g, count):

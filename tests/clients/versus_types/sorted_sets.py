@@ -104,6 +104,6 @@ def command(g):
         lambda: [r.choice([b"ZLEXCOUNT", b"ZRANGEBYLEX", b"ZREMRANGEBYLEX"]), k(), b"-", b"+"],
         lambda: [b"ZINCRBY", k(), any_score(g), g.member()], lambda: [b"ZREM", k(), *g.members()], lambda: [b"ZCARD", k()],
         lambda: [b"ZSCORE", k(), g.member()], lambda: [b"ZMSCORE", k(), *g.members()],
-        lambda: [b"ZRANK", k(), g.member()], lambda: [b"ZREVRANK", k(), g.member()],
+        lambda: [[b"ZRANK", k(), g.member()]], lambda: [[b"ZREVRANK", k(), g.member()]],
         *2 * [lambda: [r.choice([b"ZPOPMIN", b"ZPOPMAX"]), k(), *some(g, [rank(g)])]],
     ])()

@@ -2,6 +2,7 @@
 
 from versus_replies import elements, header
 
+PEER = "valkey"
 GROUPS = [b"g", b"g", b"g", b"g", b"g2", b"", b"G" * 300]
 CONSUMERS = [b"ann", b"ann", b"bob", b"bob", b"an", b"", b"\xff\r\n", b"C" * 400]
 LAST = b"18446744073709551615"
@@ -85,7 +86,7 @@ def read(g, *start):
     keys, new = [some_key(g), *g.keys()[1:3 if g.r.random() < 0.4 else 1]], b">" if len(start) > 1 else b"$"
     extra = options(g, [b"COUNT", g.r.choice(COUNTS)], *([[b"NOACK"]] if g.r.random() < 0.4 else []),
                     *([[b"BLOCK", g.r.choice([b"1", b"1", b"-1", b"0.5"])]] if g.r.random() < 0.2 else []))
-    return [*start, *extra, b"STREAMS", *keys, *(g.r.choice([new, new, b"0", some_id(g)]) for _ in keys)]
+    return [*start, *extra, b"STREAMS", *keys, *(g.r.choice([new, new, b"0", some_id(g), b"+" if g.r.random() < 0.5 else new]) for _ in keys)]
 
 
 def claim(g, key):
@@ -161,8 +162,8 @@ def same_pending(_command, redis, ours, _earlier):
 def same_field(name, redis, ours):
     if redis == ours or name.startswith(b"radix-tree-"):
         return True
-    if name in (b"idle", b"seen-time"):
-        return close(redis, ours)
+    if name in (b"idle", b"inactive", b"seen-time", b"active-time"):
+        return close(redis, ours) and b":-1\r\n" not in (redis, ours)
     return {b"pending": same_pending, b"groups": same_maps, b"consumers": same_maps}.get(name, lambda *_: False)(None, redis, ours, None)
 
 

@@ -310,7 +310,8 @@ START_TEST(test_an_entry_goes_to_every_reader_and_to_one_consumer_of_each_group)
   ends_with(piped, OK ENTRY("1-1") OK);
   ck_assert_uint_eq(blocked(), 1);
   ask(fd, "%s", (const char *[]){"DEL s", "FLUSHDB", "PEXPIRE s 1", "SET s v"}[_i]);
-  ends_with(g2, "-UNBLOCKED the stream key no longer exists\r\n");
+  ends_with(g2, _i == 3 ? "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"
+                        : "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n");
 }
 END_TEST
 

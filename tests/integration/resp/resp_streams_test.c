@@ -81,32 +81,34 @@ START_TEST(test_each_group_delivers_an_entry_to_the_consumer_that_has_waited_lon
   hears(clients[1], ONE_FROM("s", "2-0"));
   MENTIONS(fd, "*1\r\n*4\r\n$3\r\n2-0\r\n$3\r\nbob\r\n", "XPENDING s g - + 9 bob");
   ANSWERS(fd, ":1\r\n", "XGROUP DESTROY s g");
-  hears(clients[2], "-NOGROUP the consumer group this client was blocked on no longer exists\r\n");
+  hears(clients[2], "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n");
   const int last =
       block("XREADGROUP GROUP h ann BLOCK 0 STREAMS s >\r\nXREADGROUP GROUP h ann BLOCK 0 STREAMS s >\r\n", 1);
   hears(last, ONE_FROM("s", "2-0"));
   ANSWERS(fd, OK, "SET s string");
-  hears(last, "-UNBLOCKED the stream key no longer exists\r\n");
+  hears(last, "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
   for (size_t i = 0; i < 4; i++) close(clients[i]);
   close(last);
 }
 END_TEST
 
+/* The consumer was last seen in the future, so that no attempt of it needs to be recorded. */
 START_TEST(test_commands_that_change_nothing_write_nothing) {
   static const char *const commands[] = {"XREADGROUP GROUP g ann STREAMS s >",
-                                         "XREADGROUP GROUP g bob BLOCK 1 STREAMS s >",
+                                         "XREADGROUP GROUP g ann BLOCK 1 STREAMS s >",
                                          "XREADGROUP GROUP g ann STREAMS s 1",
                                          "XACK s g 7",
                                          "XDEL s 7",
                                          "XTRIM s MAXLEN 1",
-                                         "XCLAIM s g bob 1000000 1",
-                                         "XAUTOCLAIM s g bob 1000000 0",
+                                         "XCLAIM s g ann 1000000 1",
+                                         "XAUTOCLAIM s g ann 1000000 0",
                                          "XGROUP CREATECONSUMER s g ann",
                                          "XGROUP DELCONSUMER s g bob",
                                          "XGROUP DESTROY s h"};
   fill(1);
   ANSWERS(fd, OK, "XGROUP CREATE s g 0");
   ANSWERS(fd, ONE_FROM("s", "1-0"), "XREADGROUP GROUP g ann STREAMS s >");
+  ANSWERS(fd, OK, "DW.XRESTORE s g ann 9000000000000");
   const int watcher = user("watcher", "~* +@all");
   for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
     ANSWERS(watcher, OK, "WATCH s");
