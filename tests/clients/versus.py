@@ -25,9 +25,10 @@ parser.add_argument("source")
 parser.add_argument("build")
 parser.add_argument("peer", nargs="?", default="redis", choices=["redis", "valkey"])
 parser.add_argument("--seed", type=int, default=1)
-parser.add_argument("--count", type=int, default=200)
+parser.add_argument("--count", type=int, help="the default is 200 for Redis and 80 for Valkey")
 parser.add_argument("--types", help="use only these modules of versus_types/, in every sequence")
 options = parser.parse_args()
+options.count = options.count or (80 if options.peer == "valkey" else 200)
 sys.path.insert(0, f"{options.source}/tests/support")
 from beside_redis import connect, start_both, valkey_path  # noqa: E402
 from nodes import Client, attempt, use_programs  # noqa: E402

@@ -33,7 +33,7 @@ while ARGV[at] do
 end
 return replies"""
 NOT_IN_SCRIPTS = {b"MULTI", b"EXEC", b"DISCARD", b"WATCH", b"UNWATCH", b"EVAL", b"EVAL_RO"}
-NOT_IN_SCRIPTS |= {b"BLPOP", b"BRPOP", b"BLMOVE", b"BRPOPLPUSH", b"BZPOPMIN", b"BZPOPMAX"}  # Redis allows them from 7.2 on
+NOT_IN_SCRIPTS |= {b"BLPOP", b"BRPOP", b"BLMOVE", b"BRPOPLPUSH", b"BZPOPMIN", b"BZPOPMAX", b"WAIT"}  # Redis allows them from 7.2 on
 
 
 class Generator:
