@@ -132,7 +132,7 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
     c->parsed.multi_writes |= q->attempts.changes;
     c->parsed.multi_scripts |= spec && traits_of(spec)->scripting;
     c->parsed.multi_messages += q->publishes;
-    const bool harmless = q->effect == WATCHES; /* its error aborts nothing */
+    const bool harmless = q->effect == OPENS_MULTI || q->effect == WATCHES; /* their errors abort nothing */
     const bool selects = q->effect == SETS_DATABASE && !cmd_database(cmd, 1, &db);
     *q = (struct request){.effect = harmless ? NO_EFFECT : QUEUES,
                           .names = q->effect == SETS_NAME && sets_valid_name(cmd),

@@ -55,23 +55,12 @@ def exchange(ports, key):
             assert reply == b"+OK\r\n", (reply, dump)
 
 
-def without_nested_multi(commands, in_multi):
-    """It fails the transaction on a node but not on Redis. Also returns whether a transaction is open afterwards."""
-    kept = []
-    for command in commands:
-        words = [command[0].upper(), *command[1:]]
-        if words != [b"MULTI"] or not in_multi:
-            kept.append(command)
-        in_multi = words == [b"MULTI"] or (in_multi and words[0] != b"EXEC" and words != [b"DISCARD"])
-    return kept, in_multi
-
-
 def run(seed, ports, scripts):
     """Returns how many commands both have answered in the same way. Ends the program if they have not."""
     generator = Generator(seed, scripts, options.types, options.peer)
     protocol, sent = generator.r.choice([2, 3]), []
     both = [[connect(port, protocol) for _ in range(2)] for port in ports]
-    queued, earlier, in_multi = [[], []], [], [False, False]
+    queued, earlier = [[], []], []
     for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
         if who == EXCHANGE:
             sent.append(("(exchanged with DUMP and RESTORE)", commands))
@@ -83,11 +72,10 @@ def run(seed, ports, scripts):
             for port in ports:
                 run_out(port, commands)
             continue
-        pipeline, in_multi[who] = without_nested_multi(commands, in_multi[who])
         for server in both:
-            server[who].send(*pipeline)
-        for command in pipeline:
-            sent.append(("AB"[who] + ("" if command is pipeline[0] else "+"), command))
+            server[who].send(*commands)
+        for command in commands:
+            sent.append(("AB"[who] + ("" if command is commands[0] else "+"), command))
             redis, ours = (attempt(server[who].raw) or b"(closed)" for server in both)
             name = command[0].upper()
             if redis == ours == b"+QUEUED\r\n":

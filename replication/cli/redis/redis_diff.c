@@ -74,7 +74,7 @@ static void add_element(struct key_summary *k, const struct rdb_item *item) {
   add_hash(k, 'e', item->element, item->type == VALUE_HASH ? item->value : none, number, 0);
 }
 
-/* The counters and times of deliveries are left out, because Redis does not replicate all changes of them. */
+/* Idle consumers, and the counters and times of deliveries, are left out. Redis does not replicate all their changes. */
 static int add_item(void *arg, const struct rdb_item *item) {
   struct key_summary *k = arg;
   const struct slice none = {0}, group = item->group.name;
@@ -85,7 +85,6 @@ static int add_item(void *arg, const struct rdb_item *item) {
   case RDB_ENTRY: add_hash(k, 'f', item->entry.strings, none, item->entry.id.ms, item->entry.id.seq); break;
   case RDB_STATE: add_hash(k, 's', none, none, item->state.last_id.ms, item->state.last_id.seq); break;
   case RDB_GROUP: add_hash(k, 'g', group, none, item->group.last_id.ms, item->group.last_id.seq); break;
-  case RDB_CONSUMER: add_hash(k, 'c', group, item->consumer.name, 0, 0); break;
   case RDB_PENDING: add_hash(k, 'p', group, item->pending.consumer, item->pending.id.ms, item->pending.id.seq); break;
   case RDB_REFUSED: k->type = UINT8_MAX; break;
   default: break;

@@ -3,6 +3,7 @@
 
 import os
 import pathlib
+import re
 import shutil
 import sys
 
@@ -87,10 +88,10 @@ def expired_keys_wait_for_the_cutover(node):
     node.pipeline("MULTI", "DW.REPLAY a b", "SET old 1 PXAT 5", "SET stays 1 PXAT 5", "EXEC")
     assert node.restart().call("GET", "old") is None
     assert node.pipeline("MULTI", "DW.REPLAY b c", "PERSIST old", "EXEC")[-1] == ["OK", 1]
-    assert node.metric("dabbawal_expired_keys_total") == 0 and node.metric("dabbawal_migrating") == 1
+    assert node.metric("expired_keys_total") == [0] and node.metric("migrating") == [1]
     node.call("DW.MIGRATION", "END", "c", "d")
-    await_("the expired key to be deleted", lambda: node.metric("dabbawal_expired_keys_total") == 1)
-    assert node.call("KEYS", "*") == ["old"] and node.metric("dabbawal_migrating") == 0
+    await_("the expired key to be deleted", lambda: node.metric("expired_keys_total") == [1])
+    assert node.call("KEYS", "*") == ["old"] and node.metric("migrating") == [0]
 
 
 def a_step_is_all_or_nothing(node):
@@ -172,7 +173,7 @@ def it_reads_while_the_cluster_is_frozen(processes, node):
     with redis.connect() as client:
         for number in range(200):
             client.call("SET", number % 10, f"{number}" * 40000)
-            await_("the loader to read", lambda: "omem=0" in client.call("CLIENT", "LIST", "TYPE", "replica"))
+            await_("the loader to read", lambda: int(re.search(r"omem=(\d+)", client.call("CLIENT", "LIST", "TYPE", "replica"))[1]) < 1 << 20)
         assert client.call("WAIT", 1, 50) == 0
     node.thaw()
     await_caught_up(node, redis)
@@ -286,9 +287,9 @@ def a_single_copy(processes, node):
 def passwords_and_tls(processes, node):
     if not is_installed("valkey9"):
         return skip("Valkey is not installed")
-    dabbawal("certs", "init", "ca", "--cluster", "shop")
-    dabbawal("certs", "node", "ca", "redis", "--host", "127.0.0.1")
-    dabbawal("certs", "client", "ca", "loader")
+    dabbawal("certs", "init", "--dir", "ca", "--cluster-name", "shop")
+    dabbawal("certs", "node", "--dir", "ca", "redis", "127.0.0.1")
+    dabbawal("certs", "client", "--dir", "ca", "loader")
     (port,) = free_ports(1)
     redis = start_redis(processes, "--tls-port", port, "--tls-cert-file", "ca/node-redis/tls.crt", "--tls-key-file", "ca/node-redis/tls.key",
                         "--tls-ca-cert-file", "ca/ca.crt", peer="valkey9")

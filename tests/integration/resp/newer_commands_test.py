@@ -119,10 +119,6 @@ def transactions_end_as_in_valkey(node):
     node.call("SET", "upgrades the format", 1, "EX", 9000)
     for between, expected in ((["FLUSHALL"], ["PONG"]), (["SET k v", "FLUSHDB"], None)):
         assert node.pipeline("WATCH k", *between, "MULTI", "PING", "EXEC")[-1] == expected
-    with node.connect() as client:
-        client.pipeline("MULTI", "SET k v")
-        says(client.ask("MULTI"), "nested")
-        says(client.ask("EXEC"), "EXECABORT")
 
 
 play(a_damaged_hyperloglog_is_refused_and_left_unchanged, pfcount_caches_its_result_only_where_it_may_write, each_key_needs_its_own_permission,

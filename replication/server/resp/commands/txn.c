@@ -44,10 +44,7 @@ void txn_leave(struct conn *c) {
 }
 
 static enum handled cmd_multi(struct conn *c, const struct cmd *cmd) {
-  if (c->txn.open) {
-    spoil_multi(c);
-    return conn_error(c, "ERR MULTI calls can not be nested");
-  }
+  if (c->txn.open) return conn_error(c, "ERR MULTI calls can not be nested");
   c->txn.open = true;
   c->txn.refused = false;
   return reply_ok(c, cmd);
