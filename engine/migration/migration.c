@@ -6,9 +6,11 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/failover_safety.h"
 #include "engine/conditional/exclusive_writer.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/write_trigger.h"
+#include "engine/core/live_options.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
 #include "engine/modules/system_records.h"
@@ -101,6 +103,16 @@ static int check_unused(struct write_view *v) {
   return rc;
 }
 
+/* In async mode, only a write that all followers have is safe, and a node that is down must not prevent a cutover. If
+ * that node is promoted later, it is still migrating, and so refuses writes until the loader has run again. */
+static int require_copies(struct write_view *v) {
+  const bool is_async = live_commit_defaults(write_view_options(v)).mode == DW_ASYNC;
+  for (uint32_t copies = failover_safe_copies(write_view_engine(v));; copies--) {
+    const int rc = write_view_require_copies(v, copies);
+    if (rc != DW_NOT_ENOUGH_FOLLOWERS || !is_async || !copies) return rc;
+  }
+}
+
 struct change_of_mode {
   bool begins;
   struct slice expected, state;
@@ -111,7 +123,7 @@ static int change_mode(void *arg, struct write_view *v, dw_batch *out) {
   int rc = c->begins ? check_unused(v) : DW_OK;
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_MIGRATION);
   if (rc == DW_OK) rc = replace_state(v, out, !c->begins, c->expected, c->state);
-  if (rc == DW_OK) rc = write_view_require_failover_safety(v);
+  if (rc == DW_OK) rc = require_copies(v);
   if (rc == DW_OK) rc = features_require(write_view_engine(v), out, BLOCK_FEATURE_MIGRATION);
   if (rc == DW_OK) rc = batch_put_in(out, NS_CLUSTER, RUNNING_KEY, strlen(RUNNING_KEY), "1", c->begins);
   write_view_end_group(v); /* the record takes effect when the group is appended */

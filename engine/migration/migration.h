@@ -12,7 +12,8 @@
 
 #define MIGRATION_STATE_BYTES 512u
 
-/* These two block until no failover can lose their commit, and have the errors of dw_write. Both return DW_CONFLICT if
+/* These two block until no failover can lose their commit or, in async mode, until the connected followers have it.
+ * They have the errors of dw_write. Both return DW_CONFLICT if
  * the stored state is not `expected`, which is empty before the first migration. migration_begin returns DW_INVALID if
  * the cluster has keys, prepared transactions or merge rules, and DW_UNSUPPORTED until all nodes support it. */
 int migration_begin(dw_engine *, const dw_write_options *, struct slice expected, struct slice state);

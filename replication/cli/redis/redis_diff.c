@@ -74,7 +74,8 @@ static void add_element(struct key_summary *k, const struct rdb_item *item) {
   add_hash(k, 'e', item->element, item->type == VALUE_HASH ? item->value : none, number, 0);
 }
 
-/* Idle consumers, and the counters and times of deliveries, are left out. Redis does not replicate all their changes. */
+/* Idle consumers, and the counters and times of deliveries, are left out. Redis does not replicate all their changes.
+ */
 static int add_item(void *arg, const struct rdb_item *item) {
   struct key_summary *k = arg;
   const struct slice none = {0}, group = item->group.name;

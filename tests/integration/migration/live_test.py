@@ -9,7 +9,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from migration import Command, Load, assert_equal, await_caught_up, is_installed, replication, start_loader, start_redis, state
-from nodes import Node, Router, attempt, dabbawal, kill_and_promote, start_cluster, tool
+from nodes import Node, Router, dabbawal, kill_and_promote, start_cluster, tool
 from processes import await_, free_ports
 from scenes import PASSWORD, add_user, play, says, skip
 
@@ -318,9 +318,9 @@ def diff_lists_each_kind(processes, node):
                         "XADD group 1-1 f 1", "XGROUP CREATE group g 0", f"XREADGROUP GROUP g c{n} STREAMS group >", f"SELECT {n}", "SET k 1")
     done = tool("diff", redis.url, node.address)
     assert done.returncode == 1 and "2 equal, 8 different, 2 only in A, 2 only in B" in done.stderr, done
-    says(" ".join(done.stdout.split()), "type type", "expiry ttl", "value list", "only in A only1", "only in B only2")
+    says(" ".join(done.stdout.replace('"', "").split()), "type type", "expiry ttl", "value list", "only in A only1", "only in B only2")
     assert tool("diff", node.address, redis.url, "--prefix", "sa").returncode == 0
-    assert attempt(tool, "diff", f"redis://{node.address}", node.address).returncode == 0
+    assert tool("diff", f"redis://{node.address}", node.address).returncode == 0
 
 
 play(from_redis_7, from_redis_8, from_valkey_9, only_redis_expires_keys, expired_keys_wait_for_the_cutover, a_step_is_all_or_nothing,
