@@ -67,7 +67,7 @@ static void as_manifest(const uint8_t *text, size_t n) {
 
 static int parse(enum load_format format, struct load_options options, const uint8_t *p, size_t n, size_t piece,
                  struct heard *h) {
-  struct load_sink sink = {on_record, on_command, on_malformed, on_odd, on_unsupported, h};
+  struct load_sink sink = {on_record, on_command, on_malformed, on_odd, on_unsupported, NULL, h};
   struct load_parser lp;
   int rc = DW_OK;
   load_parser_init(&lp, format, &sink);

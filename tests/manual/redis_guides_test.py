@@ -19,7 +19,7 @@ from scenes import PASSWORD, SOURCE, add_user, chosen, has_lua, says
 
 WITHOUT_EXAMPLES = "data-types", "job-queues", "long-commands"
 # Commands that keep running, and what they print once they are ready.
-READY = {"dabbawal-primary ": " ready role=", "subscribe ": "subscribe\n", " --follow": "caught up"}
+READY = {"dabbawal-primary ": " ready role=", "subscribe ": "subscribe\n", " --follow": "caught up", " --to ": ""}
 
 
 class Desk(Site):
@@ -33,12 +33,10 @@ class Desk(Site):
         self.do('redis-cli() { command redis-cli -e "$@"; }')  # an error reply fails the command
 
     def obey(self, command, where):
-        if ready := next((text for part, text in READY.items() if part in command.text), None):
+        if (ready := next((text for part, text in READY.items() if part in command.text), None)) is not None:
             assert not command.prints, f"{where}: nothing checks the output of {command.text}"
             self.terminal = self.run("terminal", "bash", "-c", f"cd {self.home}; exec {self.as_run(command.text)}")
             return self.await_output(ready)
-        if command.text.endswith("info persistence"):
-            return eventually(where, lambda: self.shell(command.text), lambda seen: command.is_met_by(*seen))[1]
         return super().obey(command, where)
 
     def await_output(self, text):
@@ -149,25 +147,22 @@ def from_redis(desk, page):
         node.call("FLUSHALL")
 
     redis, node = desk.start_redis(), desk.node().start()
-    redis.pipeline("SET visits 1 EX 86400", "SAVE")
+    redis.pipeline("SET visits 1 EX 86400", "SAVE", "CONFIG SET repl-diskless-sync-delay 0")
     page.run("Migrating from Redis")
-    check_and_empty("1")
-    says(page.run("Compatibility"), "cmdstat_set", "1 strings")
+    redis.call("INCR", "visits")
+    desk.names["POSITION"] = re.search(r"feed position: (\S+)", page.run("Cut over"))[1]
+    assert desk.terminal.wait(PATIENCE_S) == 0 and node.call("INCR", "visits") == 3
+    page.run("Keep a way back")
+    await_("the write in Redis", lambda: redis.call("GET", "visits") == "3")
+    desk.terminal.send_signal(signal.SIGTERM)
+    assert desk.terminal.wait(PATIENCE_S) == 0
+    check_and_empty("3")
     page.run("Migrating with downtime")
     check_and_empty("1")
 
-    redis.call("CONFIG", "SET", "appendonly", "yes", "appendfsync", "always")
+    redis.pipeline("DEL dabbawal:feed-position", "CONFIG SET appendonly yes appendfsync always")
     await_("the AOF", lambda: not re.search(r"aof_rewrite_(in_progress|scheduled):1", redis.call("INFO", "persistence")))
     page.run("Loading an append-only file")
-    check_and_empty("1")
-
-    redis.pipeline("CONFIG SET appendonly no", "INCR visits")
-    page.run("Follow the append-only directory")
-    page.run("Follow the append-only directory")
-    redis.call("INCR", "visits")
-    page.run("Follow the append-only directory")
-    desk.terminal.send_signal(signal.SIGINT)
-    assert desk.terminal.wait(PATIENCE_S) == 0
     check_and_empty("3")
 
 

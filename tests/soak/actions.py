@@ -8,6 +8,7 @@ import time
 from checks import (await_erasures, await_shop_writes, has_no_rights, keys_are_plain, link_is_refused, other_clusters_are_named,
                     reports_no_new_gap, reports_wrong_clock, status_tells_the_truth)
 from clients import pause, resume
+from migration import Command, Load, start_redis, state
 from nodes import faked_clock
 from schedule import step
 from violations import DATA, need, verify
@@ -264,6 +265,39 @@ def twin(world, _region, _rng):
     has_no_rights(region, node)
     verify(DATA, not world.north.write(("EXISTS", key))[0], "north has merged a write of the twin")
     world.north.remove_link("twin")
+    world.stop(node)
+    region.wipe(node)
+
+
+@step
+def migrate(world, region, rng):
+    """from-redis.md. A Redis server under load moves to an encrypted node, while the loader and the node crash. Then it follows that node."""
+    def caught_up():
+        need(state(node).get("phase") == "stream", loader.output())
+
+    node, redis = region.twin, start_redis(world.processes)
+    access = {"DABBAWAL_TLS_DIR": f"{region.certs}/client-admin"}
+    region.start_on_new_data(node, None)
+    region.insist("keys", "enable", node.address)
+    loader = Command(world.processes, "loader", "load", node.address, redis.url, "--follow", env=access)
+    with Load(redis, rng.getrandbits(32)) as load:
+        world.start(loader)
+        for victim in rng.sample([loader, loader, node], 3):
+            world.until("the loader to begin", lambda: need(state(node), loader.output()))
+            load.await_rounds(rng.randrange(100))
+            world.kill(victim)
+            world.start(victim)
+            world.until(f"{node.name} to run", node.status)
+        world.until("the snapshot", caught_up)
+    world.up.discard(loader)
+    position = region.insist("cutover", node.address, redis.url).split()[-1]
+    verify(DATA, not region.cli("diff", node.address, redis.url, codes=(0, 1)), "the migration has changed the data")
+    redis.call("CLIENT", "UNPAUSE")
+    with Load(node, rng.getrandbits(32), short_ttls=False) as load:
+        load.await_rounds(50)
+    region.insist("feed", node.address, "--to", redis.url, "--from", position, "--no-follow")
+    verify(DATA, not region.cli("diff", node.address, redis.url, codes=(0, 1)), "Redis differs after the feed")
+    world.kill(loader, redis)
     world.stop(node)
     region.wipe(node)
 

@@ -8,7 +8,7 @@ import soak
 
 STEPS = {
     "13": "upgrade,erase,rotate-keys,crash,crash-in-large-removal,crash-in-large-linked-write,replace-member,restore",
-    "2": "full-disk,freeze,clock-jump,force-promotion,start-from-copy,change-policy,cut-off-shop,unlink,twin",
+    "2": "full-disk,freeze,clock-jump,force-promotion,start-from-copy,change-policy,cut-off-shop,unlink,twin,migrate",
 }
 _, build, seed = sys.argv[1:]
 if not soak.enter_own_mounts():

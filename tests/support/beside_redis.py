@@ -12,7 +12,7 @@ class Redis(RespServer):
     def __init__(self, processes, path=None):
         super().__init__(processes, "redis")
         self.path, (self.resp,) = path or f"{processes.dir}/redis-server", free_ports(1)
-        if not path:
+        if not path and not os.path.exists(self.path):
             # Debian's redis-server is a link to this program, which goes by the name it is called by; its package would start a server.
             os.symlink(shutil.which("redis-server") or shutil.which("redis-check-rdb") or sys.exit("no Redis: ./dw setup full"), self.path)
 

@@ -22,6 +22,7 @@ REFUSED = [
     "dw.force forget 1", "dw.merge stopwaiting other", "dw.merge unlink {}", "dw.merge relink {}", "dw.merge replace other 0000000000000001",
     "dw.merge confirmstarts off",
     "function load x", "function delete x", "function flush", "function restore x",
+    "dw.migration begin a b", "dw.migration end a b", "dw.replay a b",
     "flushall", "flushdb", "dbsize", "dw.checksum", "monitor",
 ]
 
@@ -48,7 +49,7 @@ NO_KEYS = """
     dw.config|set dw.config|show dw.declarecopy dw.drill|end dw.drill|isolate dw.drill|restore dw.drill|start dw.drill|verdict
     dw.erase|status dw.erasuremark dw.feed|ack dw.feed|close dw.feed|create dw.feed|remove
     dw.follow dw.forget dw.goon dw.group dw.hold dw.keys dw.lsn function|dump function|kill function|list
-    dw.member|add dw.member|list dw.member|remove dw.member|set dw.merge|name dw.mode dw.outcome dw.promote dw.read dw.readpoint
+    dw.member|add dw.member|list dw.member|remove dw.member|set dw.merge|name dw.migration|state dw.mode dw.outcome dw.promote dw.read dw.readpoint
     dw.rejoin dw.repeating dw.replayed dw.residency|check dw.residency|forget dw.routed dw.token dw.upgrade dw.wait echo hello
     latency|doctor latency|graph latency|histogram latency|history latency|latest latency|reset memory|malloc-stats memory|purge
     memory|stats module|list multi ping publish pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub

@@ -54,7 +54,8 @@ static void on_odd(void *arg, uint64_t line, const char *what) {
 static void begin(const char *file, const struct load_flag_texts *texts) {
   struct load_flags flags;
   ck_assert(load_flags_parse(texts, file, &flags));
-  load_parser_init(&parser, flags.format, &(struct load_sink){on_record, on_command, on_malformed, on_odd, NULL, NULL});
+  load_parser_init(&parser, flags.format,
+                   &(struct load_sink){on_record, on_command, on_malformed, on_odd, NULL, NULL, NULL});
   parser.options = flags.options;
   parser.suggested = flags.suggested;
   out = fmemopen(said, sizeof said, "w");

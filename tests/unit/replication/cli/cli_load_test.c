@@ -57,7 +57,7 @@ static void on_unsupported(void *arg, const char *kind, const char *what) {
   (void)kind;
   on_odd(arg, 0, what);
 }
-static const struct load_sink sink = {on_record, on_command, on_malformed, on_odd, on_unsupported, NULL};
+static const struct load_sink sink = {on_record, on_command, on_malformed, on_odd, on_unsupported, NULL, NULL};
 
 static int parse(enum load_format format, const char *text, size_t n, size_t chunk) {
   struct load_parser p;
