@@ -62,6 +62,7 @@ ONE_AT_A_TIME = """
     DW.ERASE KEY @s|DW.ERASE PREFIX @s
 """
 UNLINK, RELINK = "DW.MERGE UNLINK both:", "DW.MERGE RELINK both:"
+MIGRATION = "DW.MIGRATION BEGIN $empty a|MULTI; DW.REPLAY a b; SET k v; EXEC|DW.MIGRATION END b c"
 FLUSHES = "FLUSHDB|FLUSHALL"
 USER_CHANGES, FIRST_USER = "ACL SETUSER ann on|ACL DELUSER ann", ["ACL", "SETUSER", "default", "on", ">secret", "+@all", "~*"]
 UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does these only once
@@ -69,7 +70,7 @@ UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does th
 # These commands write nothing to the log for which they wait. Every other DW and ACL command needs a sample above.
 NO_COMMIT = re.compile(r"""dw\.(lsn|routed|group|read|readpoint|mode|bulk|status|checksum|booked|wait|token|prepared|promote|follow|forget|rejoin|diverged
     |anchors|backup|declarecopy|hold|compliance|digest|erased|erasuremark|shares|config\|.*|drill\|.*)|acl\|(whoami|users|getuser|dryrun|cat|log)
-    |.*\|(list|show|status|reads|check|open|read|close|consumers|pull|help)""", re.VERBOSE)
+    |.*\|(list|show|state|status|reads|check|open|read|close|consumers|pull|help)""", re.VERBOSE)
 
 
 def samples(text):
@@ -94,14 +95,14 @@ class Cluster:
     def __init__(self, processes, *more):
         self.primary, self.next, self.third = nodes = [Node(processes, name) for name in ("n1", "n2", "n3")]
         self.keys, self.unused, self.far = 0, f"{HOST}:{free_ports(1)[0]}", Node(processes, "far")
-        self.more = more
+        self.more, self.any_write = more, ("SET", "ready", "yes")
         for number, node in enumerate(nodes, 1):
             node.follows = None if node is self.primary else self.primary
             node.start(f"--node-id={number}", "--mode=sync", "--acks=2", "--ack-timeout=300s", "--peer-timeout=300s", *peers(*nodes), *more)
         self.await_writes()
 
     def await_writes(self):
-        await_("a write", lambda: attempt(self.primary.call, "SET", "ready", "yes"))
+        await_("a write", lambda: attempt(self.primary.call, *self.any_write))
 
     def call(self, *words):
         return self.primary.call(*words)
@@ -125,7 +126,7 @@ class Cluster:
                   "$script": lambda: self.call("SCRIPT", "LOAD", SCRIPT), "$cluster": lambda: self.primary.status()["cluster_id"],
                   "$code": lambda: LIBRARY, "$library": lambda: self.call("FUNCTION", "LOAD", "REPLACE", LIBRARY),
                   "$function": lambda: self.value_of("$library") and "f", "$libraries": lambda: self.call("FUNCTION", "DUMP"),
-                  "$conflict": self.conflict, "$position": self.position, "$mark": lambda: self.call("DW.ERASUREMARK")}
+                  "$empty": lambda: self.call("FLUSHALL") and "", "$conflict": self.conflict, "$position": self.position, "$mark": lambda: self.call("DW.ERASUREMARK")}
         return token or makers[word]()
 
     def conflict(self):
@@ -240,9 +241,9 @@ def has_reply(connection):
 
 def every_command_has_a_sample(cluster):
     covered = set()
-    for sample in samples(f"{UPGRADE}|{FLUSHES}|{USER_CHANGES}|{NAMING}|{UNLINK}|{RELINK}|{KEY_WRITES}|{ONE_AT_A_TIME}"):
-        words = sample.split(";")[-1].lower().split()
-        covered |= {words[0], "|".join(words[:2])}
+    for sample in samples(f"{UPGRADE}|{FLUSHES}|{USER_CHANGES}|{NAMING}|{UNLINK}|{RELINK}|{KEY_WRITES}|{ONE_AT_A_TIME}|{MIGRATION}"):
+        for words in map(str.split, sample.lower().split(";")):
+            covered |= {words[0], "|".join(words[:2])}
     for command in cluster.call("COMMAND"):
         for name, _, flags, *_ in command[9] or [command]:
             may_write = "write" in flags or (name.startswith(("dw.", "acl|")) and not NO_COMMIT.fullmatch(name))
@@ -265,6 +266,15 @@ def every_command_reports_its_outcome(processes):
         cluster.check_outcomes(sample)
     unlinking_reports_its_outcome(cluster)
     only_a_partly_done_change_is_in_doubt_without_followers(cluster)
+
+
+@clock.controlled()
+def a_migration_reports_its_outcomes(processes):
+    cluster = Cluster(processes)
+    cluster.any_write = "DW.GOON",
+    for sample in samples(MIGRATION):
+        cluster.check_outcomes(sample)
+    assert cluster.call("GET", "k") == "v"
 
 
 def unlinking_reports_its_outcome(cluster):
@@ -310,5 +320,5 @@ def a_change_is_not_done_if_only_the_upgrade_before_it_was_logged(processes):
     assert cluster.primary.ask("GET", "ready") == "yes", "the cluster asks for a password"
 
 
-play(every_command_reports_its_outcome, the_upgrade_and_user_changes_report_their_outcome,
+play(every_command_reports_its_outcome, a_migration_reports_its_outcomes, the_upgrade_and_user_changes_report_their_outcome,
      a_change_is_not_done_if_only_the_upgrade_before_it_was_logged)
