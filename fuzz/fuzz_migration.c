@@ -11,13 +11,11 @@ struct heard {
   struct migration_state last;
 };
 
-static int on_transaction(void *arg, const struct spool_entry *entry, const struct slice *parts, size_t count) {
+static int on_transaction(void *arg, const struct spool_entry *entry, uint8_t *commands) {
   struct heard *h = arg;
-  const size_t before = h->all.len;
   const struct state_text expected = migration_state_format(&h->last);
-  for (size_t i = 0; i < count; i++) CHECK(append_slice(&h->all, parts[i]) == DW_OK);
-  CHECK(h->all.len - before == entry->bytes);
-  CHECK(memmem(h->all.data + before, entry->bytes, expected.text, strlen(expected.text)));
+  CHECK(buf_append(&h->all, commands, entry->bytes) == DW_OK);
+  CHECK(memmem(commands, entry->bytes, expected.text, strlen(expected.text)));
   CHECK(entry->state.step == h->last.step + 1 && entry->state.offset >= h->last.offset);
   h->last = entry->state;
   return DW_OK;

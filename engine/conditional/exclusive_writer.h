@@ -11,6 +11,8 @@ void exclusive_writer_set(dw_engine *, const char *refusal);
 bool exclusive_writer_exists(const dw_engine *); /* any thread */
 /* Marks a write as that writer's. No key is expired for it. It cannot move to a worker. */
 void write_view_be_exclusive(struct write_view *);
+/* For a decide function that changes other data of that writer. Returns the refusal if the write is another one's. */
+int write_view_check_exclusive(const struct write_view *);
 
 /* For the log leader, after a write's decide function. Returns the refusal if the write is another one's, and changes
  * a key. */

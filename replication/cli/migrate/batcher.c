@@ -16,19 +16,16 @@ static int emit(struct batcher *b) {
   b->next.loader = b->loader;
   snprintf(db, sizeof db, "%u", b->last.database);
   const struct state_text before = migration_state_format(&b->last), after = migration_state_format(&b->next);
-  b->head.len = 0;
-  int rc = resp_command_append(&b->head, 3, (const void *const[]){"DW.REPLAY", before.text, after.text},
-                               (const size_t[]){9, strlen(before.text), strlen(after.text)});
-  if (rc == DW_OK)
-    rc = resp_command_append(&b->head, 2, (const void *const[]){"SELECT", db}, (size_t[]){6, strlen(db)});
+  const dw_bytes replay[] = {{"DW.REPLAY", 9}, {before.text, strlen(before.text)}, {after.text, strlen(after.text)}};
+  struct buf *out = &b->transaction;
+  out->len = 0;
+  int rc = append_slice(out, text_of("*1\r\n$5\r\nMULTI\r\n"));
+  if (rc == DW_OK) rc = resp_request_append(out, replay, 3);
+  if (rc == DW_OK) rc = resp_request_append(out, (const dw_bytes[]){{"SELECT", 6}, {db, strlen(db)}}, 2);
+  if (rc == DW_OK) rc = append_slice(out, (struct slice){b->body.data, b->complete_bytes});
+  if (rc == DW_OK) rc = append_slice(out, text_of("*1\r\n$4\r\nEXEC\r\n"));
+  if (rc == DW_OK) rc = b->emit(b->arg, &(struct spool_entry){b->next, out->len, b->complete_commands}, out->data);
   if (rc) return rc;
-  const struct slice parts[] = {text_of("*1\r\n$5\r\nMULTI\r\n"),
-                                buf_slice(&b->head),
-                                {b->body.data, b->complete_bytes},
-                                text_of("*1\r\n$4\r\nEXEC\r\n")};
-  const struct spool_entry entry = {b->next, parts[0].n + parts[1].n + parts[2].n + parts[3].n,
-                                    b->complete_commands + 4, b->complete_commands};
-  if ((rc = b->emit(b->arg, &entry, parts, 4))) return rc;
   if (b->complete_bytes) buf_consume(&b->body, b->complete_bytes);
   b->commands -= b->complete_commands;
   b->complete_bytes = b->complete_commands = 0;
@@ -127,13 +124,11 @@ static void begin(struct batcher *b, const struct migration_state *from, enum mi
   b->body.len = b->commands = b->complete_bytes = b->complete_commands = b->unsupported = 0;
 }
 
-/* Libraries of functions that the cluster had before the migration are not removed by its first snapshot. */
 int batcher_begin_snapshot(struct batcher *b, const struct migration_state *from) {
-  const bool is_first = strcmp(b->last.replication_id, "-") == 0;
   begin(b, from, PHASE_SNAPSHOT);
   b->single_until = 0;
   int rc = add_command(b, text_of("*1\r\n$8\r\nFLUSHALL\r\n"));
-  if (rc == DW_OK && !is_first) rc = add_command(b, text_of("*2\r\n$8\r\nFUNCTION\r\n$5\r\nFLUSH\r\n"));
+  if (rc == DW_OK) rc = add_command(b, text_of("*2\r\n$8\r\nFUNCTION\r\n$5\r\nFLUSH\r\n"));
   return rc ? rc : mark_complete(b);
 }
 
@@ -158,6 +153,6 @@ int batcher_end_snapshot(struct batcher *b) {
 
 void batcher_free(struct batcher *b) {
   if (b->has_parser) load_parser_free(&b->parser);
-  buf_free(&b->head);
+  buf_free(&b->transaction);
   buf_free(&b->body);
 }

@@ -12,7 +12,7 @@
 
 /* Zero-initialize the struct, set the first five fields, and do not move it. */
 struct batcher {
-  int (*emit)(void *arg, const struct spool_entry *, const struct slice *parts, size_t count);
+  int (*emit)(void *arg, const struct spool_entry *, uint8_t *commands); /* it may change the bytes */
   void *arg;
   struct migration_state last; /* of the last transaction; at first, the one that the cluster has */
   uint64_t loader;
@@ -24,13 +24,13 @@ struct batcher {
   struct load_parser parser;
   bool has_parser;
   uint64_t stream_start, unsupported;
-  struct buf head, body;
+  struct buf transaction, body;
   uint64_t commands;                        /* in `body` */
   size_t complete_bytes, complete_commands; /* of those */
 };
 
 /* Each of these two discards what has not been emitted. They take the ids from `from`, and a snapshot also the offset.
- * A snapshot first removes all keys. */
+ * A snapshot first removes all keys and functions. */
 int batcher_begin_snapshot(struct batcher *, const struct migration_state *from);
 int batcher_begin_stream(struct batcher *, const struct migration_state *from);
 int batcher_feed(struct batcher *, const uint8_t *, size_t n);

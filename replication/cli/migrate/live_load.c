@@ -124,7 +124,8 @@ static int await_transaction(struct live_load *l) {
   struct spool_entry entry;
   int rc = fatal(l, spool_read(&l->reader->spool, &l->answered, &entry, NULL));
   if (rc) return rc;
-  for (uint64_t i = 0; rc == DW_OK && i < entry.commands; i++) rc = resp_client_read(l->target.primary, &reply);
+  for (uint64_t i = 0; rc == DW_OK && i < entry.writes + SPOOL_OWN_COMMANDS; i++)
+    rc = resp_client_read(l->target.primary, &reply);
   if (rc) return refused(l, &entry, rc);
   l->committed = entry.state;
   l->writes += entry.writes;

@@ -35,7 +35,12 @@ static int change(struct migration_target *t, const char *how, const struct migr
 
 int target_begin(struct migration_target *t, const struct migration_state *last, struct migration_state *begun) {
   *begun = (struct migration_state){.phase = PHASE_SNAPSHOT, .run_id = "-", .replication_id = "-"};
-  return change(t, "BEGIN", last, begun);
+  dw_bytes libraries;
+  const int rc = resp_client_ask(t->primary, WORDS("FUNCTION", "LIST"), &libraries);
+  if (rc == DW_OK && libraries.size)
+    return dw_fail(DW_INVALID, "a migration needs an empty cluster, but this one has functions; if you do not need "
+                               "them, run FUNCTION FLUSH on it");
+  return rc ? rc : change(t, "BEGIN", last, begun);
 }
 
 int target_end(struct migration_target *t, const struct migration_state *state) {

@@ -230,8 +230,8 @@ static void *run(void *arg) {
   return NULL;
 }
 
-static int append(void *spool, const struct spool_entry *entry, const struct slice *parts, size_t count) {
-  return spool_append(spool, entry, parts, count);
+static int append(void *spool, const struct spool_entry *entry, uint8_t *commands) {
+  return spool_append(spool, entry, commands);
 }
 
 int redis_reader_start(const struct reader_options *options, struct redis_reader **out) {

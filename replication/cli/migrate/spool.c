@@ -1,4 +1,4 @@
-/* See spool.h. The file has no name, so it disappears with the process. */
+/* See spool.h. The file has no name, and its key exists only in memory, so nothing readable outlasts the process. */
 #include "replication/cli/migrate/spool.h"
 
 #include <errno.h>
@@ -6,9 +6,14 @@
 #include <limits.h>
 #include <poll.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "wal/base/env.h"
+#include "wal/base/minmax.h"
+
+#define CIPHER_BYTES (1u << 30) /* for one call */
 #define KEPT_BYTES (64u << 20)
 #define FREED_AT_ONCE (16u << 20)
 
@@ -21,15 +26,34 @@ static int failed(void) {
   return dw_fail_errno(errno, "cannot use a temporary file in %s (TMPDIR chooses another directory)", directory());
 }
 
+static int create_key(struct spool *s) {
+  uint8_t key[CIPHER_KEY_BYTES];
+  int rc = cipher_load();
+  if (rc == DW_OK) rc = env_posix()->ops->random(env_posix(), key, sizeof key);
+  if (rc == DW_OK) rc = cipher_new(CIPHER_CTR, key, &s->encrypts);
+  if (rc == DW_OK) rc = cipher_new(CIPHER_CTR, key, &s->decrypts);
+  explicit_bzero(key, sizeof key);
+  return rc;
+}
+
+static int apply_cipher(struct cipher *cipher, uint64_t at, uint8_t *bytes, size_t n) {
+  int rc = DW_OK;
+  for (size_t done = 0; rc == DW_OK && done < n; done += CIPHER_BYTES)
+    rc = cipher_ctr(cipher, at + done, bytes + done, least(n - done, (size_t)CIPHER_BYTES), bytes + done);
+  return rc;
+}
+
 int spool_open(struct spool *s) {
   char path[PATH_MAX];
   snprintf(path, sizeof path, "%s/dabbawal-load-XXXXXX", directory());
   *s = (struct spool){.wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
   s->fd = s->wake_fd < 0 ? -1 : mkostemp(path, O_CLOEXEC);
-  return s->fd >= 0 && unlink(path) == 0 ? DW_OK : failed();
+  return s->fd >= 0 && unlink(path) == 0 ? create_key(s) : failed();
 }
 
 void spool_close(struct spool *s) {
+  cipher_free(s->encrypts);
+  cipher_free(s->decrypts);
   if (s->fd >= 0) close(s->fd);
   if (s->wake_fd >= 0) close(s->wake_fd);
 }
@@ -55,10 +79,11 @@ static int write_at(const struct spool *s, uint64_t *at, struct slice bytes) {
   return DW_OK;
 }
 
-int spool_append(struct spool *s, const struct spool_entry *entry, const struct slice *parts, size_t count) {
+int spool_append(struct spool *s, const struct spool_entry *entry, uint8_t *commands) {
   uint64_t at = atomic_load(&s->end);
   int rc = write_at(s, &at, (struct slice){(const uint8_t *)entry, sizeof *entry});
-  for (size_t i = 0; rc == DW_OK && i < count; i++) rc = write_at(s, &at, parts[i]);
+  if (rc == DW_OK) rc = apply_cipher(s->encrypts, at, commands, entry->bytes);
+  if (rc == DW_OK) rc = write_at(s, &at, (struct slice){commands, entry->bytes});
   if (rc) return rc;
   atomic_store(&s->end, at);
   spool_wake(s);
@@ -73,6 +98,8 @@ int spool_read(const struct spool *s, uint64_t *at, struct spool_entry *entry, s
   int rc = read_at(s, *at, entry, sizeof *entry);
   if (rc == DW_OK && commands) rc = buf_reserve(commands, entry->bytes);
   if (rc == DW_OK && commands) rc = read_at(s, *at + sizeof *entry, commands->data + commands->len, entry->bytes);
+  if (rc == DW_OK && commands)
+    rc = apply_cipher(s->decrypts, *at + sizeof *entry, commands->data + commands->len, entry->bytes);
   if (rc) return rc;
   if (commands) commands->len += entry->bytes;
   *at += sizeof *entry + entry->bytes;

@@ -1,6 +1,7 @@
 /* A queue of transactions in a temporary file, between the thread that reads Redis and the one that writes to the
  * cluster. The first never waits for the second, so Redis need not buffer. The latest committed transactions are kept
- * too, so that they can be sent again after a failover. Errors: DW_IO, DW_NO_SPACE, DW_NO_MEMORY. */
+ * too, so that they can be sent again after a failover. Errors: DW_IO, DW_NO_SPACE, DW_NO_MEMORY, and
+ * DW_UNSUPPORTED without OpenSSL. */
 #ifndef DW_CLI_MIGRATE_SPOOL_H
 #define DW_CLI_MIGRATE_SPOOL_H
 
@@ -9,13 +10,15 @@
 
 #include "engine/collections/collection.h"
 #include "replication/cli/migrate/migration_state.h"
+#include "wal/crypto/cipher.h"
+
+#define SPOOL_OWN_COMMANDS 4u
 
 /* It precedes the transaction's commands. */
 struct spool_entry {
   struct migration_state state; /* after the transaction */
   uint64_t bytes;
-  uint64_t commands; /* including MULTI and EXEC */
-  uint64_t writes;   /* the commands that came from Redis */
+  uint64_t writes; /* the commands that came from Redis; the transaction has SPOOL_OWN_COMMANDS more */
 };
 
 struct spool {
@@ -23,13 +26,14 @@ struct spool {
   atomic_uint_fast64_t end; /* the offset after the last entry */
   uint64_t first;           /* the offset of the first entry that is kept; the reading thread's */
   uint64_t freed;
+  struct cipher *encrypts, *decrypts; /* one for each thread */
 };
 
 int spool_open(struct spool *); /* call spool_close even after an error */
 void spool_close(struct spool *);
 
 /* For the writing thread. */
-int spool_append(struct spool *, const struct spool_entry *, const struct slice *parts, size_t count);
+int spool_append(struct spool *, const struct spool_entry *, uint8_t *commands); /* encrypts them in place */
 void spool_wake(struct spool *);
 
 /* For the reading thread. spool_read reads the entry at *at, which must be before `end`, and advances *at. It appends

@@ -8,7 +8,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from migration import Command, Load, assert_equal, await_caught_up, is_installed, replication, start_loader, start_redis, state
+from migration import LIBRARY, Command, Load, assert_equal, await_caught_up, is_installed, replication, start_loader, start_redis, state
 from nodes import Node, Router, dabbawal, kill_and_promote, start_cluster, tool
 from processes import await_, free_ports
 from scenes import PASSWORD, add_user, play, says, skip
@@ -45,6 +45,7 @@ def migrate_under_load(processes, peer):
             load.await_rounds(10)
             loader.start().await_output("caught up")
         primary = kill_and_promote(*nodes)
+        primary.await_probe()
         load.await_rounds(40)
         await_caught_up(primary, redis)
     says(dabbawal("cutover", primary.address, redis.url), "safe to switch")
@@ -115,7 +116,7 @@ def other_writes_are_refused(processes, node):
     redis, _ = following(processes, node)
     router = Router(processes, node).start()
     for server in node, router:
-        for write in ("SET a 1", "SET a 1 EX 9", f"SET a {'x' * 2000000}", "MSET a 1 b 2", "DEL k", "SADD s 1", "FLUSHALL", "DW.ERASE KEY k"):
+        for write in ("SET a 1", "SET a 1 EX 9", f"SET a {'x' * 2000000}", "MSET a 1 b 2", "DEL k", "SADD s 1", "FLUSHALL", "FUNCTION FLUSH", "DW.ERASE KEY k"):
             says(server.ask(*write.split()), "dabbawal cutover")
     assert router.call("GET", "k") == "v"
     node.await_finding("migrating")
@@ -131,11 +132,13 @@ def acknowledged_writes_are_never_replaced(processes, node):
     says(dabbawal("load", node.address, redis.url, "--follow", "--reload", code=1), "needs an empty cluster")
     says(dabbawal("cutover", node.address, redis.url, code=1), "already ended")
     assert node.call("INCR", "new") == 2
+    node.pipeline("FLUSHALL", ("FUNCTION", "LOAD", LIBRARY % (1, 1, 1)))
+    says(dabbawal("load", node.address, redis.url, code=1), "has functions")
 
 
 def a_short_backlog_causes_a_reload(processes, node):
     redis, loader = following(processes, node, "--repl-backlog-size", "16kb")
-    redis.pipeline("SELECT 2", "SET stale 1", ("FUNCTION", "LOAD", "#!lua name=stale\nredis.register_function('f', function() end)"))
+    redis.pipeline("SELECT 2", "SET stale 1", ("FUNCTION", "LOAD", LIBRARY % (1, 1, 1)))
     await_caught_up(node, redis)
     loader.kill()
     await_("Redis to notice", lambda: replication(redis)["connected_slaves"] == "0")
@@ -168,13 +171,15 @@ def the_loader_reconnects_to_redis(processes, node):
 
 def it_reads_while_the_cluster_is_frozen(processes, node):
     """Redis would disconnect a replica that leaves 4 MB unread, and its backlog is of no help."""
-    redis, _ = following(processes, node, "--repl-backlog-size", "16kb", "--client-output-buffer-limit", "replica 4mb 0 0")
+    redis, loader = following(processes, node, "--repl-backlog-size", "16kb", "--client-output-buffer-limit", "replica 4mb 0 0")
     node.freeze()
     with redis.connect() as client:
         for number in range(200):
             client.call("SET", number % 10, f"{number}" * 40000)
             await_("the loader to read", lambda: int(re.search(r"omem=(\d+)", client.call("CLIENT", "LIST", "TYPE", "replica"))[1]) < 1 << 20)
         assert client.call("WAIT", 1, 50) == 0
+    (spool,) = [path.read_bytes() for path in pathlib.Path(f"/proc/{loader.process.pid}/fd").iterdir() if "dabbawal-load" in os.path.realpath(path)]
+    assert len(spool) > 4 << 20 and b"7" * 100 not in spool
     node.thaw()
     await_caught_up(node, redis)
     assert_equal(redis, node)

@@ -3,6 +3,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch.h"
+#include "engine/conditional/exclusive_writer.h"
 #include "engine/conditional/long_write.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/exec/key_command.h"
@@ -31,7 +32,9 @@ void job_libraries_begin_run(struct job_libraries *l) {
 /* The new set is cached at once, so that the next job need not wait until it can read the records from the store. */
 int job_libraries_replace(struct key_command *e, struct library_set *set) {
   struct job_libraries *l = &e->job->libraries;
-  const int rc = e->out->tag ? library_store_write(e->out, l->current, set) : write_view_require_format_2(e->log);
+  int rc = write_view_check_exclusive(e->log); /* a migration replaces the libraries too */
+  if (rc == DW_OK)
+    rc = e->out->tag ? library_store_write(e->out, l->current, set) : write_view_require_format_2(e->log);
   library_set_release(l->current);
   l->current = set;
   scripts_cache_libraries(e->job->scripts, set);
