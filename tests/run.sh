@@ -164,7 +164,7 @@ run_tests() {
   done
   case $mode:$filter in
   rest:?* | portable:?*) die "test: --$mode does not take a filter" ;;
-  full: | rest: | release:) need full; if [ $list_only = 0 ]; then setup_minio; fi ;;
+  full: | rest: | release:) need full; if [ $list_only = 0 ]; then setup_test_servers; fi ;;
   *) need test ;;
   esac
   mkdir -p build/runs

@@ -313,7 +313,7 @@ START_TEST(test_large_answers_to_little_are_refused) {
   int on = talk_connect(resp_server_port(small));
   talk_send(on, "COMMAND INFO");
   for (unsigned i = 0; i <= COMMANDS_MAX; i++) talk_send(on, " get");
-  talk(on, "\r\n", "-ERR COMMAND INFO and COMMAND DOCS accept at most 320 command names\r\n");
+  talk(on, "\r\n", "-ERR COMMAND INFO and COMMAND DOCS accept at most 384 command names\r\n");
   talk(on, "MULTI\r\n", "+OK\r\n");
   for (int i = 0; i < 100; i++) talk(on, "COMMAND DOCS\r\n", "+QUEUED\r\n");
   expect_part(ask_on(on, "EXEC\r\n"),
