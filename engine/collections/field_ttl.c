@@ -70,18 +70,51 @@ static int count_expired(struct collection *c) {
   return find_time(c, c->read_ms, false, &c->next_expiry_ms);
 }
 
-/* A long write treats fields as it treats keys (long_write.h), so it must know the times on both sides of its own. */
-int field_ttl_hide_expired(struct collection *c, uint64_t now_ms) {
-  uint64_t last_hidden_ms = 0;
-  if (!field_ttl_count(c) || !now_ms) return DW_OK;
-  c->read_ms = is_on_worker(c) ? long_write_expiry_ms(c->keyspace.log) : now_ms;
-  c->next_expiry_ms = c->state[STATE_FIRST_EXPIRY];
-  int rc = deadline_passed(c->next_expiry_ms, c->read_ms) ? count_expired(c) : DW_OK;
-  if (rc || !is_on_worker(c)) return rc;
-  if (c->expired) rc = find_time(c, c->read_ms, true, &last_hidden_ms);
+/* Erases the fields that expire from `from_ms` on and before `end_ms`, up to the limit and while that costs less than
+ * `bytes`. Adds their number to *removed. */
+static int erase_between(struct collection *c, uint64_t from_ms, uint64_t end_ms, uint64_t limit, uint64_t bytes,
+                         uint64_t *removed) {
+  struct tree_cursor t = {0};
+  struct index_key k;
+  struct slice record_key;
+  struct map_entry e;
+  uint64_t expiry_ms;
+  int rc = tree_seek(&t, c, index_key(from_ms, (struct slice){0}, &k), false);
+  while (rc == DW_OK && *removed < limit && records_cost(c) < bytes &&
+         (rc = next_in_index(&t, &expiry_ms, &record_key)) == DW_OK && deadline_passed(expiry_ms, end_ms)) {
+    if ((rc = map_at_key(c, record_key, &e)) == DW_OK) rc = map_erase(c, &e);
+    ++*removed;
+  }
+  tree_cursor_free(&t);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* A long write treats fields as it treats keys (long_write.h): those that expire before it ends are missing, but time
+ * stands still for those that it sets itself. So the first kind is erased, and all others are read at the write's time.
+ */
+static int prepare_long_write(struct collection *c) {
+  const uint64_t end_ms = long_write_expiry_ms(c->keyspace.log);
+  uint64_t last_hidden_ms = 0, removed = 0;
+  int rc = DW_OK;
+  if (deadline_passed(c->state[STATE_FIRST_EXPIRY], end_ms)) rc = find_time(c, end_ms, true, &last_hidden_ms);
+  if (rc == DW_OK && deadline_passed(c->next_expiry_ms, end_ms)) {
+    c->stays_in_place = true;
+    rc = erase_between(c, c->read_ms, end_ms, UINT64_MAX, UINT64_MAX, &removed);
+    c->stays_in_place = false;
+    if (rc == DW_OK) rc = find_time(c, end_ms, false, &c->next_expiry_ms);
+  }
   long_write_note_deadline(c->keyspace.log, last_hidden_ms);
   long_write_note_deadline(c->keyspace.log, c->next_expiry_ms);
   return rc;
+}
+
+int field_ttl_hide_expired(struct collection *c, uint64_t now_ms) {
+  if (!field_ttl_count(c) || !now_ms) return DW_OK;
+  c->read_ms = is_on_worker(c) ? write_view_now_ms(c->keyspace.log) : now_ms;
+  c->next_expiry_ms = c->state[STATE_FIRST_EXPIRY];
+  const int rc = deadline_passed(c->next_expiry_ms, c->read_ms) ? count_expired(c) : DW_OK;
+  if (rc || !is_on_worker(c) || write_view_has_written(c->keyspace.log, c->ns, c->key.data, c->key.n)) return rc;
+  return prepare_long_write(c);
 }
 
 static int compare_slots(const void *a, const void *b) {
@@ -127,7 +160,6 @@ int field_ttl_change(struct collection *c, struct slice key, uint64_t old_ms, ui
   if (c->type != VALUE_HASH) return collection_damaged(c);
   c->deadlines_changed = true;
   c->state[STATE_TTL_FIELDS] += (uint64_t)((new_ms != 0) - (old_ms != 0));
-  if (c->read_ms && is_on_worker(c)) long_write_note_deadline(c->keyspace.log, new_ms);
   const int rc = old_ms ? tree_remove(c, index_key(old_ms, key, &k)) : DW_OK;
   return rc || !new_ms ? rc : tree_insert(c, index_key(new_ms, key, &k));
 }
@@ -140,20 +172,9 @@ int field_ttl_update_state(struct collection *c) {
 
 int field_ttl_remove_expired(struct collection *c, uint64_t now_ms, uint64_t limit, uint64_t *removed) {
   const struct value_head head = collection_head(c);
-  struct tree_cursor t = {0};
-  struct slice record_key;
-  struct map_entry e;
-  uint64_t expiry_ms;
   *removed = deadline_passed(head.last_field_ms, now_ms);
   if (*removed) collection_clear(c);
   if (*removed || !deadline_passed(head.first_field_ms, now_ms)) return DW_OK;
   c->stays_in_place = true;
-  int rc = tree_seek(&t, c, (struct slice){0}, false);
-  while (rc == DW_OK && *removed < limit && records_cost(c) < REMOVAL_BYTES &&
-         (rc = next_in_index(&t, &expiry_ms, &record_key)) == DW_OK && deadline_passed(expiry_ms, now_ms)) {
-    if ((rc = map_at_key(c, record_key, &e)) == DW_OK) rc = map_erase(c, &e);
-    ++*removed;
-  }
-  tree_cursor_free(&t);
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
+  return erase_between(c, 0, now_ms, limit, REMOVAL_BYTES, removed);
 }

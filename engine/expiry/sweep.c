@@ -59,6 +59,7 @@ static uint64_t take_value(struct sweep_record *r, uint64_t tag, const void *val
   r->staged = collection && c.staged;
   r->deadline_ms = head.deadline_ms;
   r->first_field_ms = head.first_field_ms;
+  r->expiry_ms = value_expiry_ms(&head);
   return r->klen + n - skip;
 }
 

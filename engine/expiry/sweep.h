@@ -46,6 +46,7 @@ struct sweep_record {
   size_t klen;
   uint64_t deadline_ms, bytes; /* bytes: the size of the key plus the value, or plus a collection's elements */
   uint64_t first_field_ms;     /* as in struct value_head */
+  uint64_t expiry_ms;          /* value_expiry_ms */
   uint64_t expired_fields;     /* if not 0, the sweep removes up to this many fields instead of the key */
   bool renamed;                /* a collection got this key through its last change */
   bool staged;                 /* as in struct collection_summary */

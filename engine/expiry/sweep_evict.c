@@ -65,7 +65,7 @@ static bool should_evict(void *arg, const struct sweep_record *r) {
   EACH_MODULE(m) if (m->pins_key && m->pins_key(e, r->key, r->klen)) return false;
   const uint64_t hash = hash_of(r);
   const unsigned used = atomic_load_explicit(&s->used[hash & s->used_mask], memory_order_relaxed);
-  return eviction_visit(s->eviction, eviction_rank(e->opt.evict, r->deadline_ms, s->now_ms, used, hash), r->bytes);
+  return eviction_visit(s->eviction, eviction_rank(e->opt.evict, r->expiry_ms, s->now_ms, used, hash), r->bytes);
 }
 
 int sweep_evict_step(dw_engine *e, struct store *store) {

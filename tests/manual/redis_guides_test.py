@@ -150,7 +150,7 @@ def from_redis(desk, page):
     redis.pipeline("SET visits 1 EX 86400", "SAVE", "CONFIG SET repl-diskless-sync-delay 0")
     page.run("Migrating from Redis")
     redis.call("INCR", "visits")
-    desk.names["POSITION"] = re.search(r"feed position: (\S+)", page.run("Cut over"))[1]
+    page.run("Cut over")
     assert desk.terminal.wait(PATIENCE_S) == 0 and node.call("INCR", "visits") == 3
     page.run("Keep a way back")
     await_("the write in Redis", lambda: redis.call("GET", "visits") == "3")

@@ -290,12 +290,12 @@ def migrate(world, region, rng):
             world.until(f"{node.name} to run", node.status)
         world.until("the snapshot", caught_up)
     world.up.discard(loader)
-    position = region.insist("cutover", node.address, redis.url).split()[-1]
+    region.insist("cutover", node.address, redis.url)
     verify(DATA, not region.cli("diff", node.address, redis.url, codes=(0, 1)), "the migration has changed the data")
     redis.call("CLIENT", "UNPAUSE")
     with Load(node, rng.getrandbits(32), short_ttls=False) as load:
         load.await_rounds(50)
-    region.insist("feed", node.address, "--to", redis.url, "--from", position, "--no-follow")
+    region.insist("feed", node.address, "--to", redis.url, "--no-follow")
     verify(DATA, not region.cli("diff", node.address, redis.url, codes=(0, 1)), "Redis differs after the feed")
     world.kill(loader, redis)
     world.stop(node)

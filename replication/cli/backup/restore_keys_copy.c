@@ -58,7 +58,7 @@ enum fate {
 
 struct item {
   size_t at, klen, vlen; /* key and value in `bytes`; a collection's value is its DUMP payload, or empty if too large */
-  uint64_t deadline_ms;
+  uint64_t deadline_ms, expiry_ms; /* the second also covers a hash that ends with its last field */
   enum fate fate;
   bool collection, in_pieces;
 };
@@ -193,7 +193,7 @@ static int hear_state(struct run *r, size_t nth, const struct resp_reader *reply
   const bool same = nth % 2 ? reply->kind == '$' && text->len == i->vlen &&
                                   (!i->vlen || !memcmp(text->data, r->bytes.data + i->at + i->klen, i->vlen))
                             : number_in(text->data, text->len) == i->deadline_ms;
-  if (deadline_passed(i->deadline_ms, r->now_ms))
+  if (deadline_passed(i->expiry_ms, r->now_ms))
     i->fate = FATE_EXPIRED;
   else if (nth % 2 && (reply->kind == '_' || (reply->kind == ':' && !number_in(text->data, text->len))))
     i->fate = FATE_MISSING;
@@ -319,14 +319,13 @@ static int build_and_rename(struct run *r, struct collection *c) {
 
 /* Sets *fate unless the attempt must be repeated. */
 static int try_in_pieces(struct run *r, const struct item *i, struct collection *c, enum fate *fate) {
-  const struct value_head head = collection_head(c);
   struct last_erasure last;
   int rc = erased_keys_ask(&r->primary, &c->key, 1, &last);
   if (rc == DW_OK) rc = ask_time(r);
   if (rc || (rc = exchange(r, hear_time))) return rc;
   if (source_lacks(r, &last))
     *fate = FATE_ERASED;
-  else if (deadline_passed(value_expiry_ms(&head), r->now_ms))
+  else if (deadline_passed(i->expiry_ms, r->now_ms))
     *fate = FATE_EXPIRED;
   else if ((rc = build_and_rename(r, c)) == DW_OK && r->temporary.refused)
     *fate = FATE_REFUSED;
@@ -434,8 +433,11 @@ static int take_collection(struct run *r, struct item *i) {
 
 static int take_item(struct run *r, const dw_iter *it) {
   struct item *i = &r->items[r->n++];
-  *i = (struct item){
-      .at = r->bytes.len, .collection = engine_iter_type(it) != VALUE_BYTES, .deadline_ms = dw_iter_deadline(it)};
+  const struct value_head head = engine_iter_head(it);
+  *i = (struct item){.at = r->bytes.len,
+                     .collection = engine_iter_type(it) != VALUE_BYTES,
+                     .deadline_ms = head.deadline_ms,
+                     .expiry_ms = value_expiry_ms(&head)};
   const char *key = dw_iter_key(it, &i->klen), *val = dw_iter_value(it, &i->vlen);
   int rc = buf_append(&r->bytes, key, i->klen);
   if (rc == DW_OK && i->vlen) rc = i->collection ? take_collection(r, i) : buf_append(&r->bytes, val, i->vlen);

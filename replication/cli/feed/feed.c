@@ -31,7 +31,6 @@ struct session {
   const char *consumer;    /* to acknowledge, or NULL */
   bool no_follow;
   struct redis_output *redis; /* it gets the changes instead of standard output; may be NULL */
-  const dw_position *from;    /* --from, or NULL */
 
   struct buf lines; /* not written yet */
   bool has_position;
@@ -227,7 +226,9 @@ static int read_node(struct session *s) {
   struct feed_client *client = NULL;
   s->advanced = false;
   int rc =
-      s->redis ? after_redis(s, redis_output_connect(s->redis, s->from, s->options.flags & DW_FEED_SNAPSHOT)) : DW_OK;
+      s->redis
+          ? after_redis(s, redis_output_connect(s->redis, s->nodes.at[s->node], s->options.flags & DW_FEED_SNAPSHOT))
+          : DW_OK;
   if (rc == DW_OK) rc = feed_client_open(s->nodes.at[s->node], NULL, &client);
   if (rc == DW_OK) rc = open_feed(s, client);
   if (rc == DW_OK) {
@@ -275,6 +276,8 @@ static struct {
 static bool parse_arguments(const char *node, struct session *s) {
   uint64_t db;
   if (flag.from && flag.snapshot) return cli_wrong("feed", "give only one of --from and --snapshot");
+  if (flag.from && flag.to)
+    return cli_wrong("feed", "--from cannot be used with --to, because Redis stores the position");
   if (flag.from && dw_position_parse(flag.from, strlen(flag.from), &s->position))
     return cli_wrong("feed", "--from: %s", dw_last_error());
   if (flag.db && !parse_number(flag.db, 0, 15, &db))
@@ -295,8 +298,6 @@ static int run(struct cli_call *c) {
   struct session s = {
       .consumer = flag.consumer, .no_follow = flag.no_follow, .redis = flag.to ? &redis : NULL, .read_ms = HUNG_MS};
   if (!parse_arguments(c->word[0], &s)) return redis_output_free(&redis), EXIT_CONFIG;
-  const dw_position from = s.position;
-  s.from = flag.from ? &from : NULL;
   (void)interrupt_install();
   s.nodes.write_ms = HUNG_MS; /* an acknowledgement can be repeated */
   int rc = s.redis || cut_line_remove(STDOUT_FILENO) ? DW_OK : buf_append(&s.lines, "\n", 1);
@@ -319,8 +320,8 @@ cli_table cli_feed = {
    "of any node. If the node fails, the command continues on another one, which it may have learned from NODE; the "
    "changes after the last printed position are then printed again. If a failover has dropped commits that were "
    "printed, it prints which, and exits with 1. See docs/guides/change-feed.md.\n"
-   "With --to, it applies each commit to a Redis server instead, exactly once. Redis stores the position, so --from or "
-   "--snapshot matters only for the first run. See docs/guides/from-redis.md.",
+   "With --to, it applies each commit to a Redis server instead, exactly once. Redis stores the position. The first run "
+   "begins at `dabbawal cutover`, or with --snapshot, and --consumer only acknowledges. See docs/guides/from-redis.md.",
    FLAGS(OPTION("--from", "POSITION", flag.from,
                 "start after this position from an earlier line; 0 is the beginning of the log"),
          SWITCH("--snapshot", flag.snapshot, "start with all current data"),

@@ -549,6 +549,6 @@ cli_table cli_load = {
                 "'async', 'semisync 1' or 'sync 2 applied'"),
          OPTION("--timeout", "TIME", flag.timeout, "give up if the node sends no reply for this long [60s]"),
          SWITCH("--follow", flag.follow, "keep importing new writes from Redis, or from its appendonlydir DIR until Ctrl-C"),
-         SWITCH("--reload", flag.reload, "discard what the current migration has loaded, and copy Redis again"),
+         SWITCH("--reload", flag.reload, "copy Redis again, in place of the current migration's data or into an emptied cluster"),
          REDIS_FLAGS)},
   {0}};

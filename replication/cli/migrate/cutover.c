@@ -16,7 +16,7 @@
 
 static struct {
   const char *pause, *timeout;
-  bool ignore_commands, force;
+  bool ignore_warnings, force;
 } flag;
 
 struct cutover {
@@ -25,8 +25,8 @@ struct cutover {
   struct migration_target target;
   struct migration_state state;
   struct redis_info before; /* the pause */
-  uint64_t pause_ms, timeout_ms;
-  bool is_paused, has_ended, was_complete;
+  uint64_t pause_ms, timeout_ms, paused_until_ms;
+  bool was_incomplete;
   bool may_have_ended; /* an attempt to end the migration was sent, and was not refused */
 };
 
@@ -40,11 +40,11 @@ static int retry(struct cutover *c, int (*attempt)(struct cutover *)) {
   }
 }
 
-static int read_running_state(struct cutover *c) {
+static int read_state(struct cutover *c) {
   const int rc = target_read_state(&c->target, &c->state);
-  if (rc || c->state.phase == PHASE_SNAPSHOT || c->state.phase == PHASE_STREAM) return rc;
-  return dw_fail(DW_NOT_FOUND, c->state.phase ? "the migration has already ended"
-                                              : "the cluster has no migration; start one with dabbawal load --follow");
+  return rc || c->state.phase != PHASE_NONE
+             ? rc
+             : dw_fail(DW_NOT_FOUND, "the cluster has no migration; start one with dabbawal load --follow");
 }
 
 /* ---- Redis ----------------------------------------------------------------------------------------- */
@@ -58,7 +58,7 @@ static int pause_writes(struct cutover *c, uint64_t ms) {
   char number[24];
   snprintf(number, sizeof number, "%llu", (unsigned long long)ms);
   const int rc = resp_client_ask(c->redis, WORDS("CLIENT", "PAUSE", number, "WRITE"), NULL);
-  c->is_paused |= rc == DW_OK;
+  if (rc == DW_OK) c->paused_until_ms = monotonic_ms() + ms;
   return final(rc);
 }
 
@@ -71,105 +71,108 @@ static int check_pause(struct cutover *c) {
   resp_client_patience(c->probe, 1);
   rc = resp_client_read(c->probe, &reply);
   if (rc == DW_TIMEOUT) return DW_OK;
+  if (rc == DW_OK) c->paused_until_ms = 0;
   return rc ? final(dw_fail_prefix(rc, "cannot tell whether Redis is still paused"))
             : dw_fail(DW_INVALID, "the pause of Redis has ended early");
 }
 
-/* Returns DW_WOULD_BLOCK while the cluster is behind the offset. */
-static int check_position(struct cutover *c, const struct redis_info *info, uint64_t offset) {
-  if (c->state.phase == PHASE_SNAPSHOT)
+/* Returns DW_WOULD_BLOCK while the cluster is behind. A cutover can be repeated as long as Redis has not gone on. */
+static int check_position(const struct cutover *c, const struct redis_info *info) {
+  const struct migration_state *s = &c->state;
+  const bool has_all = strcmp(s->replication_id, info->replication_id) == 0 && s->offset >= info->offset;
+  if (s->phase == PHASE_ENDED)
+    return has_all && *s->feed ? DW_OK : dw_fail(DW_INVALID, "the migration has already ended");
+  if (s->phase == PHASE_SNAPSHOT)
     return dw_fail(DW_INVALID, "the loader has not finished its snapshot; wait until it has caught up");
-  if (strcmp(c->state.run_id, info->run_id) != 0)
+  if (strcmp(s->run_id, info->run_id) != 0)
     return dw_fail(DW_INVALID, "the loader has not followed %s since that server started", c->server.address);
-  if (strcmp(c->state.replication_id, info->replication_id) == 0 && c->state.offset >= offset) return DW_OK;
-  return dw_fail(DW_WOULD_BLOCK, "the loader has not caught up in time; check that dabbawal load --follow is running");
+  return has_all ? DW_OK
+                 : dw_fail(DW_WOULD_BLOCK,
+                           "the loader has not caught up in time; check that dabbawal load --follow is running");
 }
 
 /* ---- the steps ------------------------------------------------------------------------------------- */
 
 static int await_earlier_writes(struct cutover *c) {
-  const int rc = read_running_state(c);
-  return rc ? rc : check_position(c, &c->before, c->before.offset);
+  const int rc = read_state(c);
+  return rc ? rc : check_position(c, &c->before);
 }
 
-/* The long pause begins as late as possible, so that Redis soon goes on if this command is killed. */
 static int end_without_lag(struct cutover *c) {
   struct redis_info info;
-  int rc = read_running_state(c);
-  if (rc == DW_NOT_FOUND && c->may_have_ended && c->state.phase == PHASE_ENDED) return DW_OK;
+  int rc = read_state(c);
   if (rc == DW_OK) rc = final(redis_read_primary_info(c->redis, &info));
   if (rc == DW_OK) rc = check_pause(c);
-  if (rc == DW_OK) rc = check_position(c, &info, info.offset);
-  if (rc == DW_OK) rc = pause_writes(c, c->pause_ms);
-  if (rc) return rc;
-  rc = target_end(&c->target, &c->state);
-  c->may_have_ended |= rc == DW_OK || rc == DW_IO || rc == DW_CLOSED || rc == DW_TIMEOUT || dw_error()->in_doubt;
+  if (rc == DW_OK) rc = check_position(c, &info);
+  if (rc || c->state.phase == PHASE_ENDED) return rc;
+  rc = target_end(&c->target, &c->state, true);
+  c->may_have_ended |= rc == DW_IO || rc == DW_CLOSED || rc == DW_TIMEOUT || (rc && dw_error()->in_doubt);
+  if (rc == DW_OK) c->state.phase = PHASE_ENDED;
   return rc;
 }
 
-static int check_commands(struct cutover *c) {
-  unsigned missing = 0;
-  const int rc = redis_report_missing_commands(c->redis, "cutover", &missing);
-  return rc || !missing || flag.ignore_commands
+static int check_warnings(struct cutover *c) {
+  unsigned warnings = 0;
+  int rc = redis_report_missing_commands(c->redis, "cutover", &warnings);
+  if (rc == DW_OK) rc = target_compare_clocks(&c->target, &c->before, "cutover", &warnings);
+  return rc || !warnings || flag.ignore_warnings
              ? rc
-             : dw_fail(DW_UNSUPPORTED, "if the application does not need these commands, use --ignore-commands");
+             : dw_fail(DW_UNSUPPORTED, "remove the cause, or use --ignore-warnings");
 }
 
+/* The long pause begins last, so that Redis soon goes on by itself after a failure. CLIENT UNPAUSE could end the pause
+ * of another cutover that has succeeded. */
 static int cut_over(struct cutover *c) {
-  int rc = read_running_state(c);
+  int rc = read_state(c);
   if (rc == DW_OK) rc = redis_connect(&c->server, &c->redis);
   if (rc == DW_OK) rc = redis_connect(&c->server, &c->probe);
   if (rc == DW_OK) rc = redis_read_primary_info(c->redis, &c->before);
-  if (rc == DW_OK) rc = check_commands(c);
+  if (rc == DW_OK) rc = check_warnings(c);
   if (rc == DW_OK) rc = retry(c, await_earlier_writes);
   if (rc == DW_OK) rc = pause_writes(c, c->timeout_ms + PAUSE_MARGIN_MS);
   if (rc == DW_OK) rc = resp_client_send(c->probe, WORDS("DEL", "dabbawal:cutover-probe"));
   if (rc == DW_OK) rc = connection_send(resp_client_connection(c->probe));
   if (rc == DW_OK) rc = retry(c, end_without_lag);
-  c->has_ended = rc == DW_OK;
+  if (rc == DW_OK) rc = check_pause(c);
+  if (rc == DW_OK) rc = pause_writes(c, c->pause_ms);
   return rc ? rc : check_pause(c);
 }
 
-static int report_failure(struct cutover *c) {
+static int report_failure(const struct cutover *c) {
   cli_wrong("cutover", "%s", dw_last_error());
-  if (c->has_ended)
+  if (c->state.phase == PHASE_ENDED)
     cli_wrong("cutover",
-              "do not switch: the migration has ended, but Redis may have newer writes. Run CLIENT UNPAUSE on "
-              "Redis and FLUSHALL on dabbawal, and load again");
-  else if (c->may_have_ended)
-    cli_wrong("cutover",
-              "the migration may have ended, so Redis stays paused. Run this command again, or CLIENT UNPAUSE "
-              "on Redis");
-  else if (c->is_paused && resp_client_ask(c->redis, WORDS("CLIENT", "UNPAUSE"), NULL) != DW_OK)
-    cli_wrong("cutover", "do not switch. Redis may still be paused: %s", dw_last_error());
+              "do not switch now: the migration has ended, but Redis may have newer writes. If no writer has "
+              "moved yet, empty the cluster, and load again with --follow --reload");
   else
-    cli_wrong("cutover", "do not switch; nothing has changed");
+    cli_wrong("cutover", c->may_have_ended
+                             ? "do not switch yet; the migration may have ended, so run this command again"
+                             : "do not switch; the migration goes on");
+  const uint64_t now_ms = monotonic_ms();
+  if (c->paused_until_ms > now_ms)
+    cli_wrong("cutover", "Redis goes on after %llu s, or after CLIENT UNPAUSE",
+              (unsigned long long)(c->paused_until_ms - now_ms) / 1000);
   return EXIT_RUNTIME;
 }
 
-static int report_success(struct cutover *c) {
-  dw_bytes position;
+static int report_success(void) {
   printf("safe to switch: dabbawal has all writes of Redis, and now accepts writes\n"
          "Redis holds back writes for %s; move every writer before that ends\n",
          flag.pause);
-  if (resp_client_ask(c->target.primary, WORDS("DW.FEED", "OPEN"), &position) == DW_OK)
-    printf("feed position: %.*s\n", (int)position.size, (const char *)position.data);
   return EXIT_OK;
 }
 
 static int end_by_force(struct cutover *c) {
-  int rc = read_running_state(c);
-  if (rc == DW_NOT_FOUND && c->may_have_ended) return DW_OK;
-  if (rc) return rc;
-  c->was_complete = c->state.phase == PHASE_STREAM;
-  c->may_have_ended = true;
-  return target_end(&c->target, &c->state);
+  const int rc = read_state(c);
+  if (rc || c->state.phase == PHASE_ENDED) return rc;
+  c->was_incomplete = c->state.phase == PHASE_SNAPSHOT;
+  return target_end(&c->target, &c->state, false);
 }
 
 static int force(struct cutover *c) {
-  if (read_running_state(c) || retry(c, end_by_force)) return cli_fail("cutover", EXIT_RUNTIME, "%s", dw_last_error());
-  puts(c->was_complete ? "the migration has ended; the latest writes of Redis may be missing"
-                       : "the migration has ended during its snapshot, so the data is incomplete");
+  if (read_state(c) || retry(c, end_by_force)) return cli_fail("cutover", EXIT_RUNTIME, "%s", dw_last_error());
+  puts(c->was_incomplete ? "the migration has ended during its snapshot, so the data is incomplete"
+                         : "the migration has ended; the latest writes of Redis may be missing");
   return EXIT_OK;
 }
 
@@ -188,7 +191,7 @@ static int run(struct cli_call *call) {
   if (feed_nodes_init(&c.target.nodes, call->word[0]) || (!flag.force && redis_server_init(&c.server, call->word[1])))
     cli_wrong("cutover", "%s", dw_last_error());
   else
-    code = flag.force ? force(&c) : cut_over(&c) ? report_failure(&c) : report_success(&c);
+    code = flag.force ? force(&c) : cut_over(&c) ? report_failure(&c) : report_success();
   resp_client_close(c.redis);
   resp_client_close(c.probe);
   target_disconnect(&c.target);
@@ -202,12 +205,12 @@ cli_table cli_cutover = {
    "end a live migration from Redis",
    "Pauses the writes of Redis, waits until `dabbawal load --follow` has loaded all of them, and lets the cluster accept "
    "writes. Move the application only after the exit code 0, and before the pause ends: Redis then runs the writes "
-   "that have waited, and dabbawal does not get them. After a failure, Redis goes on unless the message says "
-   "otherwise. See docs/guides/from-redis.md.",
+   "that have waited, and dabbawal does not get them. After a failure, Redis goes on within --timeout and "
+   "five seconds. See docs/guides/from-redis.md.",
    FLAGS(OPTION_OR("--pause", "TIME", flag.pause, "24h", "how long Redis holds back writes afterwards [24h]"),
-         OPTION_OR("--timeout", "TIME", flag.timeout, "30s", "give up if the lag is not zero after this time [30s]"),
-         SWITCH("--ignore-commands", flag.ignore_commands,
-                "go on although clients of Redis have used commands that dabbawal does not have"),
+         OPTION_OR("--timeout", "TIME", flag.timeout, "15s", "give up if the lag is not zero after this time [15s]"),
+         SWITCH("--ignore-warnings", flag.ignore_warnings,
+                "go on although clients of Redis have used commands that dabbawal does not have, or the clocks differ"),
          SWITCH("--force", flag.force, "end the migration without Redis, and keep the data as far as it was loaded"),
          REDIS_FLAGS)},
   {0}};

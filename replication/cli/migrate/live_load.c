@@ -26,7 +26,7 @@ struct live_load {
   struct migration_state committed;
   uint64_t writes;
   unsigned single_tries;
-  bool has_begun, has_ended, is_fatal, has_caught_up, has_scanned;
+  bool is_migrating, has_ended, is_ending, is_fatal, has_caught_up, has_scanned;
   uint64_t failing_since_ms; /* 0: the last attempt succeeded */
   struct load_progress progress;
 };
@@ -63,21 +63,49 @@ static int continue_at(struct live_load *l, const struct migration_state *state)
   return rc == DW_NOT_FOUND ? restart_reader(l, state) : fatal(l, rc);
 }
 
+static bool is_running(const struct migration_state *state) {
+  return state->phase == PHASE_SNAPSHOT || state->phase == PHASE_STREAM;
+}
+
+/* A mistake in the URL or the login must not leave the cluster in a migration. */
+static int check_redis(struct live_load *l, struct redis_info *info) {
+  struct resp_client *redis = NULL;
+  unsigned missing;
+  int rc = redis_connect(&l->redis, &redis);
+  if (rc == DW_OK) rc = redis_read_primary_info(redis, info);
+  if (rc == DW_OK) rc = redis_report_missing_commands(redis, "load", &missing);
+  resp_client_close(redis);
+  return fatal(l, rc);
+}
+
+/* A service manager may start a loader again after the cutover, and a single copy would end a live migration. */
+static int begin(struct live_load *l, struct migration_state *state) {
+  const struct migration_state last = *state;
+  struct redis_info info = {0};
+  unsigned warnings = 0;
+  if (last.phase == PHASE_ENDED && !l->options.reloads)
+    return dw_fail(DW_INVALID, "the cluster's migration has already ended; --reload begins another one if it is empty");
+  if (is_running(&last) && !l->options.follows && !l->options.reloads)
+    return dw_fail(DW_INVALID,
+                   "the cluster is in a migration; --follow continues it, and --reload replaces it with a single copy");
+  int rc = check_redis(l, &info);
+  if (rc == DW_OK) rc = target_compare_clocks(&l->target, &info, "load", &warnings);
+  return rc || is_running(&last) ? rc : target_begin(&l->target, &last, state);
+}
+
 static int synchronize(struct live_load *l) {
-  struct migration_state state, last;
+  struct migration_state state;
   int rc = target_read_state(&l->target, &state);
+  if (rc == DW_OK && !l->reader) rc = begin(l, &state);
   if (rc) return rc;
-  const bool is_running = state.phase == PHASE_SNAPSHOT || state.phase == PHASE_STREAM;
-  if (!is_running && l->has_begun) {
-    l->has_ended = state.phase == PHASE_ENDED;
-    return l->has_ended ? DW_OK : fatal(l, dw_fail(DW_INVALID, "the cluster has lost the migration"));
+  l->is_migrating = is_running(&state);
+  if (!l->is_migrating) {
+    l->has_ended = state.phase == PHASE_ENDED && (*state.feed || l->is_ending);
+    return l->has_ended ? DW_OK : fatal(l, dw_fail(DW_INVALID, "the migration has ended without a cutover"));
   }
-  last = state;
-  if (!is_running && (rc = target_begin(&l->target, &last, &state))) return rc;
-  l->has_begun = true;
   rc = continue_at(l, &state);
   l->answered = l->sent;
-  if (state.loader == l->committed.loader || !l->reader || state.loader == l->reader->loader) l->committed = state;
+  if (rc == DW_OK && state.loader == l->reader->loader) l->committed = state;
   return rc;
 }
 
@@ -139,7 +167,8 @@ static int await_transaction(struct live_load *l) {
 static int finish(struct live_load *l) {
   if (l->reader->rc) return fatal(l, dw_fail_again(l->reader->rc, &l->reader->why));
   l->has_scanned = l->reader->has_scanned;
-  const int rc = target_end(&l->target, &l->committed);
+  l->is_ending = true;
+  const int rc = target_end(&l->target, &l->committed, false);
   l->has_ended = rc == DW_OK;
   return rc;
 }
@@ -171,7 +200,7 @@ static int migrate(struct live_load *l) {
     if (rc == DW_OK && !l->has_ended) rc = send_spool(l);
     if (rc == DW_OK) l->failing_since_ms = 0;
     if (rc == DW_OK) continue;
-    const bool has_never_connected = !l->has_begun && !l->target.primary;
+    const bool has_never_connected = !l->reader && !l->target.primary;
     const bool gives_up =
         !l->options.follows && l->failing_since_ms && monotonic_ms() > l->failing_since_ms + GIVE_UP_MS;
     if (l->is_fatal || has_never_connected || gives_up || !target_may_recover(rc)) return rc;
@@ -186,30 +215,18 @@ static int migrate(struct live_load *l) {
 
 /* ---- the command ----------------------------------------------------------------------------------- */
 
-/* A mistake in the URL or the login must not leave the cluster in a migration. */
-static int check_redis(const struct live_load *l) {
-  struct resp_client *redis = NULL;
-  struct redis_info info = {0};
-  unsigned missing;
-  int rc = redis_connect(&l->redis, &redis);
-  if (rc == DW_OK) rc = redis_read_primary_info(redis, &info);
-  if (rc == DW_OK) rc = redis_report_missing_commands(redis, "load", &missing);
-  resp_client_close(redis);
-  return rc;
-}
-
 static int report(struct live_load *l, int rc) {
   load_progress_clear(&l->progress);
   if (rc) cli_wrong("load", "%s", dw_last_error());
-  if (l->has_begun) printf("loaded %llu commands\n", (unsigned long long)l->writes);
+  if (l->reader) printf("loaded %llu commands\n", (unsigned long long)l->writes);
   if (l->has_ended) {
     puts(l->options.follows && !l->has_scanned
              ? "the migration has ended"
              : "the copy is complete; it is not live, and lacks any later writes of Redis");
     return EXIT_OK;
   }
-  if (l->has_begun)
-    cli_wrong("load", "the cluster refuses other writes until the migration ends; run this command again to continue, "
+  if (l->is_migrating)
+    cli_wrong("load", "the cluster refuses other writes until the migration ends; run load with --follow to continue, "
                       "or `dabbawal cutover --force` to give up");
   return rc ? EXIT_RUNTIME : 128 + interrupt_signal();
 }
@@ -221,9 +238,8 @@ int live_load(const char *nodes, const char *url, bool follows, bool reloads) {
     cli_wrong("load", "%s", dw_last_error());
   } else {
     load_progress_init(&l.progress);
-    const int rc = check_redis(&l);
     l.interrupt_fd = interrupt_install();
-    code = report(&l, rc ? rc : migrate(&l));
+    code = report(&l, migrate(&l));
   }
   redis_reader_stop(l.reader);
   target_disconnect(&l.target);

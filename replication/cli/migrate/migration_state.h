@@ -2,6 +2,7 @@
 #ifndef DW_CLI_MIGRATE_MIGRATION_STATE_H
 #define DW_CLI_MIGRATE_MIGRATION_STATE_H
 
+#include "dabbawal_feed.h"
 #include "replication/cli/redis/redis_server.h"
 
 enum migration_phase {
@@ -16,11 +17,12 @@ struct migration_state {
   uint64_t loader, step; /* a random number for each run of a loader, and the count of its commits */
   char run_id[REDIS_ID_BYTES], replication_id[REDIS_ID_BYTES]; /* "-" until they are known */
   uint64_t offset;
-  unsigned database; /* that Redis's stream has selected at `offset` */
+  unsigned database;            /* that Redis's stream has selected at `offset` */
+  char feed[DW_POSITION_BYTES]; /* the feed's position at a cutover; otherwise empty */
 };
 
 struct state_text {
-  char text[256];
+  char text[400];
 };
 
 struct state_text migration_state_format(const struct migration_state *);

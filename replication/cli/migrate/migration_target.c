@@ -1,8 +1,11 @@
 /* See migration_target.h. */
 #include "replication/cli/migrate/migration_target.h"
 
+#include <stdlib.h>
+
 #include "replication/cli/request.h"
 
+#define CLOCK_TOLERANCE_S 10
 #define TIMEOUT_MS 10000u /* of silence, after which the primary is searched for again */
 
 void target_disconnect(struct migration_target *t) {
@@ -43,10 +46,29 @@ int target_begin(struct migration_target *t, const struct migration_state *last,
   return rc ? rc : change(t, "BEGIN", last, begun);
 }
 
-int target_end(struct migration_target *t, const struct migration_state *state) {
+/* The feed's position is read first, because clients may write as soon as the migration has ended. No key changes in
+ * between, or the state would differ. */
+int target_end(struct migration_target *t, const struct migration_state *state, bool is_cutover) {
   struct migration_state ended = *state;
+  dw_bytes position = {"", 0};
+  int rc = is_cutover ? resp_client_ask(t->primary, WORDS("DW.FEED", "OPEN"), &position) : DW_OK;
+  if (rc) return rc;
+  snprintf(ended.feed, sizeof ended.feed, "%.*s", (int)position.size, (const char *)position.data);
   ended.phase = PHASE_ENDED;
-  return change(t, "END", state, &ended);
+  if (is_cutover) rc = resp_client_ask(t->primary, WORDS("DW.FEED", "CLOSE"), NULL);
+  return rc ? rc : change(t, "END", state, &ended);
+}
+
+int target_compare_clocks(struct migration_target *t, const struct redis_info *redis, const char *program,
+                          unsigned *warnings) {
+  uint64_t now_ms;
+  const int rc = redis_read_time(t->primary, &now_ms);
+  const long long ahead_s = (long long)(now_ms - redis->now_ms) / 1000;
+  if (rc || !redis->now_ms || llabs(ahead_s) <= CLOCK_TOLERANCE_S) return rc;
+  ++*warnings;
+  cli_wrong(program, "warning: the cluster's clock is %lld s %s that of Redis, so keys would expire too %s",
+            llabs(ahead_s), ahead_s > 0 ? "ahead of" : "behind", ahead_s > 0 ? "early" : "late");
+  return DW_OK;
 }
 
 bool target_may_recover(int rc) {

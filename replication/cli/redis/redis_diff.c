@@ -12,7 +12,6 @@
 #include "replication/cli/request.h"
 #include "replication/server/rdb/payload.h"
 #include "replication/server/rdb/value_reader.h"
-#include "replication/server/resp/command.h"
 #include "wal/base/hash.h"
 #include "wal/base/minmax.h"
 #include "wal/format.h"
@@ -95,19 +94,6 @@ static int add_item(void *arg, const struct rdb_item *item) {
 
 /* ---- keys ------------------------------------------------------------------------------------------ */
 
-static int read_time(struct side *s) {
-  const struct resp_reader *reply;
-  long long part[2];
-  int rc = resp_client_send(s->client, WORDS("TIME"));
-  if (rc || (rc = resp_client_read(s->client, &reply))) return rc;
-  for (size_t i = 0, n = 0; i < 2; i++) {
-    const uint8_t *text = resp_reader_elements(reply) == 2 ? resp_reader_element(reply, i, &n) : NULL;
-    if (!text || !whole_number(text, n, &part[i])) return dw_fail(DW_CORRUPT, "the reply to TIME is malformed");
-  }
-  s->now_ms = (uint64_t)part[0] * 1000 + (uint64_t)part[1] / 1000;
-  return DW_OK;
-}
-
 static int read_keys(struct side *s, unsigned db, const struct key_page *page, bool values, uint64_t cutoff_ms) {
   const bool has_keys = s->databases >> db & 1;
   int rc = DW_OK;
@@ -124,12 +110,15 @@ static int read_keys(struct side *s, unsigned db, const struct key_page *page, b
     if (k.type == VALUE_HASH && !k.elements) k = (struct key_summary){0};
     if (rc == DW_OK) rc = buf_append(&s->keys, &k, sizeof k);
   }
-  return rc ? rc : read_time(s);
+  return rc ? rc : redis_read_time(s->client, &s->now_ms);
+}
+
+static const struct key_summary *summary_at(const struct side *s, size_t i) {
+  return (const struct key_summary *)(const void *)s->keys.data + i;
 }
 
 static enum key_outcome compare_key(const struct comparison *c, size_t i) {
-  const struct key_summary *a = (const struct key_summary *)(const void *)c->side[A].keys.data + i,
-                           *b = (const struct key_summary *)(const void *)c->side[B].keys.data + i;
+  const struct key_summary *a = summary_at(&c->side[A], i), *b = summary_at(&c->side[B], i);
   if (!b->exists && a->exists) return deadline_passed(a->deadline_ms, c->side[B].now_ms) ? KEY_EXPIRED : KEY_ONLY_IN_A;
   if (!a->exists && b->exists) return deadline_passed(b->deadline_ms, c->side[A].now_ms) ? KEY_EXPIRED : KEY_ONLY_IN_B;
   if (a->type != b->type) return KEY_TYPE_DIFFERS;
@@ -156,7 +145,8 @@ static int compare_page(struct comparison *c, const struct key_page *page, int s
   int rc = read_page(c, page, scanned == A);
   for (size_t i = 0; rc == DW_OK && i < page->count; i++) {
     const enum key_outcome outcome = compare_key(c, i);
-    if ((scanned == A || outcome == KEY_ONLY_IN_B) && !slice_equal(key_page_at(page, i), feed_key))
+    if ((scanned == A || (!summary_at(&c->side[A], i)->exists && outcome != KEY_EQUAL)) &&
+        !slice_equal(key_page_at(page, i), feed_key))
       rc = c->report(c->arg, c->db, key_page_at(page, i), outcome);
   }
   return rc;

@@ -4,10 +4,12 @@
 #include <unistd.h>
 
 #include "replication/cli/export/record_text.h"
+#include "replication/cli/migrate/migration_state.h"
 #include "replication/cli/request.h"
 #include "replication/util/text.h"
 #include "wal/base/service/clock.h"
 
+#define NODE_MS 10000u
 #define SNAPSHOT "snapshot-"
 #define START_AGAIN "run FLUSHALL on Redis, and start again with --snapshot"
 
@@ -31,21 +33,34 @@ static void take_position(struct redis_output *o) {
   o->has_position = dw_position_parse(o->stored, strlen(o->stored), &o->position) == DW_OK;
 }
 
+/* A server that has restarted since the cutover may have gone back to an older dump. */
+static int start_at_cutover(struct redis_output *o, const struct redis_info *info, const char *node) {
+  struct migration_state state = {0};
+  struct buf text = {0};
+  char kind;
+  int rc = resp_call(node, NODE_MS, "DW.MIGRATION STATE", &kind, &text);
+  if (rc == DW_OK) rc = migration_state_parse((dw_bytes){text.data, text.len}, &state);
+  buf_free(&text);
+  if (rc) return classify(rc);
+  o->has_position = *state.feed && strcmp(state.run_id, info->run_id) == 0 && info->databases && !o->has_applied &&
+                    dw_position_parse(state.feed, strlen(state.feed), &o->position) == DW_OK;
+  return o->has_position
+             ? DW_OK
+             : dw_fail(DW_INVALID,
+                       "Redis has no position in the feed, and is not as a cutover has left it; " START_AGAIN);
+}
+
 /* Keys that this command has not written are never flushed. */
-static int check_start(const struct redis_output *o, const struct redis_info *info, bool has_from, bool snapshot) {
+static int find_start(struct redis_output *o, const struct redis_info *info, const char *node, bool snapshot) {
   if (o->has_position || (snapshot && (o->stored[0] || !info->databases))) return DW_OK;
   if (snapshot)
     return dw_fail(DW_INVALID,
                    "a snapshot needs an empty Redis server; if you do not need its keys, run FLUSHALL there");
-  if (o->stored[0]) return dw_fail(DW_INVALID, "Redis has an incomplete snapshot; use --snapshot");
-  if (o->has_applied || (has_from && !info->databases))
-    return dw_fail(DW_INVALID, "Redis has lost its keys or its position in the feed; " START_AGAIN);
-  return has_from ? DW_OK
-                  : dw_fail(DW_INVALID, "Redis has no position in the feed; give the one that `dabbawal cutover` has "
-                                        "printed with --from, or use --snapshot");
+  return o->stored[0] ? dw_fail(DW_INVALID, "Redis has an incomplete snapshot; use --snapshot")
+                      : start_at_cutover(o, info, node);
 }
 
-int redis_output_connect(struct redis_output *o, const dw_position *from, bool snapshot) {
+int redis_output_connect(struct redis_output *o, const char *node, bool snapshot) {
   struct redis_info info;
   resp_client_close(o->client);
   o->client = NULL;
@@ -57,9 +72,7 @@ int redis_output_connect(struct redis_output *o, const dw_position *from, bool s
   if (rc) return classify(rc);
   take_position(o);
   memcpy(o->next, o->stored, sizeof o->next);
-  rc = check_start(o, &info, from != NULL, snapshot);
-  if (rc == DW_OK && from && !o->has_position) o->position = *from, o->has_position = true;
-  return rc;
+  return find_start(o, &info, node, snapshot);
 }
 
 int redis_output_add(struct redis_output *o, const dw_change *c) {

@@ -23,9 +23,9 @@ struct redis_output {
   bool has_applied;
 };
 
-/* Discards what is not applied yet, and reads the position. A server without one needs either `from`, which it is
- * taken to be at, or `snapshot`. `from` may be NULL. */
-int redis_output_connect(struct redis_output *, const dw_position *from, bool snapshot);
+/* Discards what is not applied yet, and reads the position. A server without one needs `snapshot`, or starts at the
+ * cutover that `node` has stored. */
+int redis_output_connect(struct redis_output *, const char *node, bool snapshot);
 int redis_output_add(struct redis_output *, const dw_change *);
 int redis_output_flush(struct redis_output *); /* applies the commits that are complete */
 void redis_output_free(struct redis_output *);

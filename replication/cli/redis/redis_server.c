@@ -92,7 +92,8 @@ int redis_read_info(struct resp_client *redis, struct redis_info *out) {
   if (rc && dw_error_reason() == REASON_LOGIN_REQUIRED)
     return dw_fail(rc, "%s Use --redis-password-file or DABBAWAL_REDIS_PASSWORD.", dw_error_keep().text);
   if (rc) return rc;
-  *out = (struct redis_info){.offset = node_info_number(info, "master_repl_offset")};
+  *out = (struct redis_info){.offset = node_info_number(info, "master_repl_offset"),
+                             .now_ms = node_info_number(info, "server_time_usec") / 1000};
   node_info_text(info, "run_id", out->run_id, sizeof out->run_id);
   node_info_text(info, "master_replid", out->replication_id, sizeof out->replication_id);
   out->is_primary = node_info_text(info, "role", name, sizeof name) && strcmp(name, "master") == 0;
@@ -113,6 +114,19 @@ int redis_read_info(struct resp_client *redis, struct redis_info *out) {
 int redis_read_primary_info(struct resp_client *redis, struct redis_info *out) {
   const int rc = redis_read_info(redis, out);
   return rc || out->is_primary ? rc : dw_fail(DW_UNSUPPORTED, "the Redis server is a replica; name its primary");
+}
+
+int redis_read_time(struct resp_client *c, uint64_t *now_ms) {
+  const struct resp_reader *reply;
+  long long part[2];
+  int rc = resp_client_send(c, WORDS("TIME"));
+  if (rc || (rc = resp_client_read(c, &reply))) return rc;
+  for (size_t i = 0, n = 0; i < 2; i++) {
+    const uint8_t *text = resp_reader_elements(reply) == 2 ? resp_reader_element(reply, i, &n) : NULL;
+    if (!text || !whole_number(text, n, &part[i])) return dw_fail(DW_CORRUPT, "the reply to TIME is malformed");
+  }
+  *now_ms = (uint64_t)part[0] * 1000 + (uint64_t)part[1] / 1000;
+  return DW_OK;
 }
 
 /* Operators and monitoring use these, but applications do not. */

@@ -36,13 +36,14 @@ int redis_connect(const struct redis_server *, struct resp_client **); /* has th
 
 struct redis_info {
   char run_id[REDIS_ID_BYTES], replication_id[REDIS_ID_BYTES];
-  uint64_t offset;
+  uint64_t offset, now_ms; /* now_ms is 0 if the server does not report its time */
   bool is_primary;
   uint32_t databases; /* bit i is set if database i has keys */
 };
 /* Returns DW_UNSUPPORTED if the server is part of a Redis Cluster, or has keys in a database above 15. */
 int redis_read_info(struct resp_client *, struct redis_info *);
 int redis_read_primary_info(struct resp_client *, struct redis_info *); /* also if it is a replica */
+int redis_read_time(struct resp_client *, uint64_t *now_ms);            /* also from a node */
 /* Prints each command that the server's clients have used and that dabbawal lacks, and sets *count. */
 int redis_report_missing_commands(struct resp_client *, const char *program, unsigned *count);
 

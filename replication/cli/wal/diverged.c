@@ -210,7 +210,7 @@ cli_table cli_diverged = {
          SWITCH("--dry-run", flag.replay.dry_run, "report what would be written, but write nothing"),
          SWITCH("--only-missing", flag.replay.only_missing, "write only keys that do not exist on the primary"),
          SWITCH("--overwrite-counters", flag.replay.overwrite_counters,
-                "also replace a number that both primaries may have incremented"),
+                "also replace a number or HyperLogLog that both primaries may have incremented"),
          OPTION("--resume", "ID", flag.replay.resume, "continue the interrupted replay that printed this id"))},
   {0}};
 

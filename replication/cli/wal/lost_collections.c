@@ -1,5 +1,5 @@
 /* See lost_collections.h. `elements` maps a field, a list position, an offset or an entry's ID to a fate byte and the
- * value. */
+ * value. The value of a hash field is followed by its expiry time. */
 #include "replication/cli/wal/lost_collections.h"
 
 #include <inttypes.h>
@@ -28,6 +28,7 @@ enum fate {
   FATE_INCREMENTED, /* a field that increments created, so its value is their sum */
   FATE_SUM_ENDED,   /* the same, but its later values include a write that the replay leaves out */
   FATE_PUT_ENDED,   /* likewise for FATE_PUT */
+  FATE_NEW_TTL,     /* like FATE_KNOWN, but the file has changed its TTL */
   FATE_PUSHED_LEFT,
   FATE_NEW_ID /* an entry whose ID was generated */
 };
@@ -95,22 +96,27 @@ static int put_field(struct lost_collection *l, const struct change *c, const st
   const struct collection *m = &c->metadata;
   const struct treap_node *old = treap_find(l->elements, e->field.data, e->field.n);
   enum fate fate = FATE_PUT;
-  const bool changes_ttl = m->operation == DID_HEXPIRE || m->operation == DID_HPERSIST;
-  if ((e->state == ELEMENT_PUT || c->replaces) && (e->deadline_ms || changes_ttl)) { /* the replay sets no field TTLs */
-    skip(l, c);
-    return track(&l->elements, e->field, FATE_KNOWN, e->value);
-  }
   if (e->state == ELEMENT_UNCHANGED && !c->replaces) {
     if (old && fate_of(old) != FATE_DELETED) return DW_OK;
     fate = FATE_KNOWN;
+  } else if (m->operation == DID_HEXPIRE || m->operation == DID_HPERSIST) {
+    fate = old && fate_of(old) != FATE_KNOWN && fate_of(old) != FATE_DELETED ? fate_of(old) : FATE_NEW_TTL;
+    if (fate == FATE_SUM_ENDED || fate == FATE_PUT_ENDED) return skip(l, c), DW_OK;
   } else if (m->operation == DID_HINCRBY || m->operation == DID_HINCRBYFLOAT || m->operation == DID_ZINCR) {
     fate = old ? fate_of(old) : m->count > m->previous_count ? FATE_INCREMENTED : FATE_KNOWN;
     if (fate == FATE_DELETED) fate = FATE_PUT;
     const bool has_ended = fate == FATE_SUM_ENDED || fate == FATE_PUT_ENDED;
-    if (fate == FATE_KNOWN || has_ended) skip(l, c);
+    if (fate == FATE_KNOWN || fate == FATE_NEW_TTL || has_ended) skip(l, c);
     if (has_ended) return DW_OK;
   }
-  return track(&l->elements, e->field, fate, e->value);
+  struct buf value = {0};
+  uint8_t deadline[8];
+  put_u64(deadline, e->deadline_ms);
+  int rc = buf_splice(&value, 0, 0, (const struct slice[]){e->value, {deadline, sizeof deadline}},
+                      l->type == VALUE_HASH ? 2 : 1);
+  if (rc == DW_OK) rc = track(&l->elements, e->field, fate, buf_slice(&value));
+  buf_free(&value);
+  return rc;
 }
 
 static int add_named(struct lost_collection *l, const struct change *c, uint64_t wall_ms) {
@@ -142,7 +148,8 @@ static int leave_out_field(struct lost_collection *l, const struct change *c, st
   const struct treap_node *old = treap_find(l->elements, field.data, field.n);
   if (old && fate_of(old) == FATE_INCREMENTED) return track(&l->elements, field, FATE_SUM_ENDED, value_of(old));
   if (!old || fate_of(old) == FATE_KNOWN || fate_of(old) == FATE_SUM_ENDED) return DW_OK;
-  if (!is_done && fate_of(old) != FATE_DELETED) return track(&l->elements, field, FATE_PUT_ENDED, value_of(old));
+  if (!is_done && fate_of(old) != FATE_DELETED && fate_of(old) != FATE_NEW_TTL)
+    return track(&l->elements, field, FATE_PUT_ENDED, value_of(old));
   skip(l, c);
   return untrack(&l->elements, field);
 }
@@ -330,7 +337,7 @@ int lost_collections_add(struct lost_collections *all, const struct change *c, u
 static enum fate written_fate(const struct lost_collection *l, const struct treap_node *n) {
   if (fate_of(n) == FATE_PUT_ENDED) return FATE_PUT;
   if (fate_of(n) == FATE_SUM_ENDED) return FATE_INCREMENTED;
-  return l->replaces && fate_of(n) == FATE_KNOWN ? FATE_PUT : fate_of(n);
+  return l->replaces && (fate_of(n) == FATE_KNOWN || fate_of(n) == FATE_NEW_TTL) ? FATE_PUT : fate_of(n);
 }
 
 void lost_collection_count(const struct lost_collection *l, uint64_t *written, uint64_t *removed) {
@@ -411,6 +418,26 @@ static void write_field(struct writer *w, uint8_t type, enum fate fate, struct s
   if (if_new) finish(w);
 }
 
+static void name_field(struct writer *w, uint64_t deadline_ms, struct slice field) {
+  if (deadline_ms) load_command_format(&w->out, "%" PRIu64, deadline_ms);
+  load_command_word(&w->out, "FIELDS");
+  load_command_word(&w->out, "1");
+  load_command_add(&w->out, field);
+}
+
+static void write_hash_field(struct writer *w, enum fate fate, struct slice field, struct slice value) {
+  const uint64_t deadline_ms = get_u64(value.data + (value.n -= 8));
+  if (fate == FATE_INCREMENTED || (fate == FATE_PUT && !deadline_ms)) write_field(w, VALUE_HASH, fate, field, value);
+  if (fate == FATE_NEW_TTL ? w->spares : !deadline_ms) return;
+  begin(w, fate == FATE_PUT ? "HSETEX" : deadline_ms ? "HPEXPIREAT" : "HPERSIST");
+  w->command.if_new = fate == FATE_PUT && w->spares;
+  if (w->command.if_new) load_command_word(&w->out, "FNX");
+  if (fate == FATE_PUT) load_command_word(&w->out, "PXAT");
+  name_field(w, deadline_ms, field);
+  if (fate == FATE_PUT) load_command_add(&w->out, value);
+  finish(w);
+}
+
 static void write_push(struct writer *w, const char *command, const struct treap_node *n) {
   begin(w, command);
   load_command_add(&w->out, value_of(n));
@@ -427,6 +454,8 @@ static void write_elements(struct writer *w, const struct lost_collection *l) {
       write_entry(w, n);
     } else if (l->type == VALUE_LIST) {
       write_push(w, "RPUSH", n);
+    } else if (l->type == VALUE_HASH) {
+      write_hash_field(w, fate, name_of(n), value_of(n));
     } else {
       write_field(w, l->type, fate, name_of(n), value_of(n));
     }

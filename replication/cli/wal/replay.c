@@ -292,7 +292,8 @@ static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
     g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, number);
     val = text;
   }
-  g->is_number = !g->collection && replay_number_kind((struct slice){val, g->vlen});
+  const enum number_kind kind = replay_number_kind((struct slice){val, g->collection ? 0 : g->vlen});
+  g->is_number = kind != NOT_A_NUMBER && kind != HYPERLOGLOG;
   int rc = buf_append(&r->report.bytes, op->key + 1, g->klen);
   g->val = r->report.bytes.len;
   if (rc == DW_OK && g->vlen) rc = buf_append(&r->report.bytes, val, g->vlen);

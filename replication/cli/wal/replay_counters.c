@@ -7,6 +7,7 @@
 #include "engine/txn/counter.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/feed/feed_client.h"
+#include "replication/server/resp/data_commands/hyperloglog.h"
 #include "wal/base/status.h"
 
 #define FEED_WAIT_MS 10u
@@ -14,6 +15,7 @@
 enum number_kind replay_number_kind(struct slice value) {
   size_t digits = 0, points = 0;
   if (!value.n) return NOT_A_NUMBER;
+  if (hll_check(value) == HLL_VALID) return HYPERLOGLOG;
   if (counter_parse((const char *)value.data, value.n, &(int64_t){0})) return WHOLE_NUMBER;
   for (size_t i = value.data[0] == '-'; i < value.n; i++) {
     if (value.data[i] != '.' && (value.data[i] < '0' || value.data[i] > '9')) return NOT_A_NUMBER;

@@ -22,7 +22,7 @@ void replay_counters_catch_up(struct replay_counters *);
 bool replay_counters_is_unchanged(const struct replay_counters *, uint8_t ns, struct slice key);
 void replay_counters_free(struct replay_counters *);
 
-enum number_kind { NOT_A_NUMBER, WHOLE_NUMBER, OTHER_NUMBER };
+enum number_kind { NOT_A_NUMBER, WHOLE_NUMBER, OTHER_NUMBER, HYPERLOGLOG /* it counts too */ };
 enum number_kind replay_number_kind(struct slice value); /* in the forms that the increment commands write */
 
 #endif

@@ -53,7 +53,7 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
   const enum number_kind number =
       op->type == OP_PUT ? replay_number_kind((struct slice){op->val, op->vlen}) : NOT_A_NUMBER;
-  const bool may_count = sum || number == OTHER_NUMBER || (number && (s->hides_increments || s->deadline_ms));
+  const bool may_count = sum || number >= OTHER_NUMBER || (number && (s->hides_increments || s->deadline_ms));
   const struct replay_entry entry = {.ordinal = ordinal,
                                      .lsn = s->lsn,
                                      .deletes = op->type != OP_PUT,

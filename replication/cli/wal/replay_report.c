@@ -96,6 +96,10 @@ static bool report_contested(struct replay_report *r, struct group_op *op, const
   replay_leave_to_operator(r, op);
   printf("put ");
   replay_print_key(r, op);
+  if (!op->is_number || replay_number_kind(buf_slice(&reply->text)) == HYPERLOGLOG) {
+    printf(": skipped, both primaries may have added to it\n");
+    return true;
+  }
   const struct slice theirs = is_number(reply) ? buf_slice(&reply->text) : (struct slice){(const uint8_t *)"none", 4};
   printf(": skipped, %s; the file has %.*s and the primary has %.*s\n",
          is_unknown ? "reservations may be missing from either number" : "both primaries may have incremented it",

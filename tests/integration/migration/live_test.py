@@ -9,9 +9,9 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from migration import LIBRARY, Command, Load, assert_equal, await_caught_up, is_installed, replication, start_loader, start_redis, state
-from nodes import Node, Router, dabbawal, kill_and_promote, start_cluster, tool
+from nodes import Node, Router, dabbawal, faked_clock, kill_and_promote, start_cluster, tool
 from processes import await_, free_ports
-from scenes import PASSWORD, add_user, play, says, skip
+from scenes import BUILD, PASSWORD, add_user, play, says, skip
 
 SEED = int(os.environ.get("DW_SEED", "1"))
 FAST = "--durability=os"
@@ -130,10 +130,14 @@ def acknowledged_writes_are_never_replaced(processes, node):
     assert loader.wait() == 0
     node.call("SET", "new", 1)
     says(dabbawal("load", node.address, redis.url, "--follow", "--reload", code=1), "needs an empty cluster")
+    redis.pipeline("CLIENT UNPAUSE", "SET late 1")
     says(dabbawal("cutover", node.address, redis.url, code=1), "already ended")
     assert node.call("INCR", "new") == 2
     node.pipeline("FLUSHALL", ("FUNCTION", "LOAD", LIBRARY % (1, 1, 1)))
-    says(dabbawal("load", node.address, redis.url, code=1), "has functions")
+    says(dabbawal("load", node.address, redis.url, "--reload", code=1), "has functions")
+    node.call("FUNCTION", "FLUSH")
+    says(dabbawal("load", node.address, redis.url, "--follow", code=1), "already ended")
+    assert redis.call("SET", "not paused", 1) == "OK"
 
 
 def a_short_backlog_causes_a_reload(processes, node):
@@ -201,6 +205,7 @@ def lost_commits_are_sent_again(processes, node):
 
 def a_second_loader_takes_over(processes, node):
     redis, first = following(processes, node)
+    says(dabbawal("load", node.address, redis.url, code=1), "is in a migration")
     with Load(redis, SEED) as load:
         second = start_loader(processes, node, redis, name="second")
         assert first.wait() == 1
@@ -225,11 +230,11 @@ def unsupported_writes_prevent_the_cutover(processes, node):
     redis.pipeline("SET before 1", "SWAPDB 0 1")
     assert loader.wait() == 1
     says(loader.output(), "SWAPDB", "--reload")
-    says(dabbawal("cutover", node.address, redis.url, code=1), "swapdb", "--ignore-commands")
-    says(dabbawal("cutover", node.address, redis.url, "--ignore-commands", "--timeout", "100ms", code=1), "has not caught up", "nothing has changed")
+    says(dabbawal("cutover", node.address, redis.url, code=1), "swapdb", "--ignore-warnings")
+    says(dabbawal("cutover", node.address, redis.url, "--ignore-warnings", "--timeout", "100ms", code=1), "has not caught up", "the migration goes on")
     loader.start("--reload").await_output("caught up")
     says(loader.output(), "have used the command swapdb")
-    dabbawal("cutover", node.address, redis.url, "--ignore-commands")
+    dabbawal("cutover", node.address, redis.url, "--ignore-warnings")
     assert_equal(redis, node)
 
 
@@ -249,11 +254,11 @@ def a_cutover_notices_the_end_of_its_pause(processes, node):
     follower = Node(processes, "follower")
     start_cluster((node, follower), FAST)
     node.await_followers(1)
-    redis = start_redis(processes)
+    redis = start_redis(processes, "--repl-ping-replica-period", 600)
     start_loader(processes, node, redis).await_output("caught up")
     follower.freeze()
     cutover = Command(processes, "cutover", "cutover", node.address, redis.url).start()
-    await_("the long pause", lambda: "cmdstat_client|pause:calls=2" in redis.call("INFO", "commandstats"))
+    node.await_status("the last commit to wait", lambda status: status["written_lsn"] > status["commit_lsn"])
     redis.pipeline("CLIENT UNPAUSE", "SET late 1")
     follower.thaw()
     assert cutover.wait() == 1
@@ -261,12 +266,28 @@ def a_cutover_notices_the_end_of_its_pause(processes, node):
 
 
 def a_cutover_leaves_redis_paused(processes, node):
-    redis, _ = following(processes, node)
-    dabbawal("cutover", node.address, redis.url)
+    """So do others that overlap with it, and one that repeats it."""
+    redis, _ = following(processes, node, "--repl-ping-replica-period", 600)
+    cutovers = [Command(processes, f"cutover{number}", "cutover", node.address, redis.url).start() for number in range(3)]
+    assert 0 in [cutover.wait() for cutover in cutovers]
+    says(dabbawal("cutover", node.address, redis.url), "safe to switch")
+    await_("the probes to be gone", lambda: "blocked_clients:0" in redis.call("INFO", "clients"))
     with redis.connect() as late:
         late.send("SET late 1")
         await_("the write to wait", lambda: "blocked_clients:1" in redis.call("INFO", "clients"))
         assert redis.call("GET", "late") is None
+
+
+def a_wrong_clock_prevents_the_cutover(processes, node):
+    if re.search("DW_SANITIZE:STRING=.", pathlib.Path(BUILD, "CMakeCache.txt").read_text()):
+        return None  # libfaketime does not work with a sanitizer
+    node.env = faked_clock(FAKETIME="+1h")
+    redis, loader = following(processes, node)
+    redis.call("SET", "session", 1, "EX", 600)
+    says(loader.output(), "ahead of that of Redis")
+    says(dabbawal("cutover", node.address, redis.url, code=1), "expire too early", "--ignore-warnings")
+    says(dabbawal("diff", node.address, redis.url), "compare the clocks")
+    return None
 
 
 def without_psync(processes, node):
@@ -276,7 +297,7 @@ def without_psync(processes, node):
             load.await_rounds(60)
         node.is_running() or node.start(FAST)
         node.pipeline("FLUSHALL", "FUNCTION FLUSH")
-        says(dabbawal("load", node.address, redis.url, "--follow"), "SCAN and DUMP", "not live")
+        says(dabbawal("load", node.address, redis.url, "--follow", "--reload"), "SCAN and DUMP", "not live")
         assert_equal(redis, node)
         assert functions(node) == functions(redis) != [] and node.call("SET", "k", 1) == "OK"
 
@@ -298,7 +319,7 @@ def passwords_and_tls(processes, node):
     (port,) = free_ports(1)
     redis = start_redis(processes, "--tls-port", port, "--tls-cert-file", "ca/node-redis/tls.crt", "--tls-key-file", "ca/node-redis/tls.key",
                         "--tls-ca-cert-file", "ca/ca.crt", peer="valkey9")
-    redis.pipeline(("SET", "k", "v" * 500000), "ACL SETUSER mover on >moving +psync +replconf +info +ping +client|pause +client|unpause +del ~*")
+    redis.pipeline(("SET", "k", "v" * 500000), "ACL SETUSER mover on >moving +psync +replconf +info +ping +client|pause +del ~*")
     add_user(node.start(FAST), "root")
     node.login = "root", PASSWORD
     redis.url, tls = f"rediss://mover@127.0.0.1:{port}", ("--redis-tls-dir", "ca/client-loader")
@@ -332,4 +353,5 @@ play(from_redis_7, from_redis_8, from_valkey_9, only_redis_expires_keys, expired
      other_writes_are_refused, acknowledged_writes_are_never_replaced, a_short_backlog_causes_a_reload, an_emptied_redis_does_not_empty_the_copy,
      the_loader_reconnects_to_redis, it_reads_while_the_cluster_is_frozen, lost_commits_are_sent_again, a_second_loader_takes_over,
      commands_that_are_too_large_together, unsupported_writes_prevent_the_cutover, unsupported_data_prevents_the_cutover,
-     a_cutover_notices_the_end_of_its_pause, a_cutover_leaves_redis_paused, without_psync, a_single_copy, passwords_and_tls, diff_lists_each_kind)
+     a_cutover_notices_the_end_of_its_pause, a_cutover_leaves_redis_paused, a_wrong_clock_prevents_the_cutover, without_psync,
+     a_single_copy, passwords_and_tls, diff_lists_each_kind)

@@ -1,8 +1,8 @@
 """Tests `dabbawal feed --to`, which keeps a Redis server up to date.   usage: way_back_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: lua asan tsan coverage seconds=10
 
+import concurrent.futures
 import os
-import re
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
@@ -35,9 +35,13 @@ def there_and_back(processes, peer):
     with Load(redis, SEED, field_ttls, short_ttls=False) as load:
         start_loader(processes, nodes[0], redis).await_output("caught up")
         load.await_rounds(100)
-    position = re.search(r"feed position: (\S+)", dabbawal("cutover", nodes[0].address, redis.url))[1]
+    with concurrent.futures.ThreadPoolExecutor() as threads, nodes[0].connect() as eager:
+        cutover = threads.submit(dabbawal, "cutover", nodes[0].address, redis.url)
+        while eager.ask("SET", "first", 1) != "OK" and not cutover.done():
+            pass
+        cutover.result()
     redis.call("CLIENT", "UNPAUSE")
-    feed = Command(processes, "feed", "feed", ",".join(node.address for node in nodes), "--to", redis.url, "--from", position).start()
+    feed = Command(processes, "feed", "feed", ",".join(node.address for node in nodes), "--to", redis.url).start()
     with Load(nodes[0], SEED + 1, field_ttls, short_ttls=False) as load:
         load.await_rounds(30)
         feed.kill()
@@ -73,15 +77,22 @@ def a_snapshot_fills_an_empty_redis(processes, node):
         load.await_rounds(100)
     node.pipeline(*[("RPUSH", "long", *range(50000))] * 2)
     redis.call("SET", "precious", 1)
-    says(catch_up(node, redis, code=1), "--from")
+    says(catch_up(node, redis, code=1), "no position")
     says(catch_up(node, redis, "--snapshot", code=1), "needs an empty Redis")
     assert redis.call("DEL", "precious") == 1
-    says(catch_up(node, redis, "--from", "0", code=1), "lost its keys")
     catch_up(node, redis, "--snapshot")
     assert_equal(redis, node)
     node.pipeline("FLUSHDB", "SET after 1")
     catch_up(node, redis, "--snapshot")
     assert_equal(redis, node)
+
+
+def an_older_dump_is_not_taken_for_the_cutover(processes, node):
+    redis = start_redis(processes)
+    redis.pipeline("SET k old", "SAVE", "SET k new")
+    start_loader(processes, node.start(FAST), redis).await_output("caught up")
+    dabbawal("cutover", node.address, redis.url)
+    says(catch_up(node, redis.kill().start(), code=1), "not as a cutover has left it")
 
 
 def renamed_collections_are_ahead(processes, node):
@@ -127,5 +138,5 @@ def two_feeds_apply_each_commit_once(processes, node):
     assert_equal(redis, node)
 
 
-play(back_to_redis_7, back_to_redis_8, back_to_valkey_9, a_snapshot_fills_an_empty_redis, renamed_collections_are_ahead, an_early_expiry_is_reported,
-     a_prefix_limits_a_flush, two_feeds_apply_each_commit_once)
+play(back_to_redis_7, back_to_redis_8, back_to_valkey_9, a_snapshot_fills_an_empty_redis, an_older_dump_is_not_taken_for_the_cutover,
+     renamed_collections_are_ahead, an_early_expiry_is_reported, a_prefix_limits_a_flush, two_feeds_apply_each_commit_once)

@@ -12,7 +12,7 @@ from beside_redis import Redis
 from nodes import Refused, Router, dabbawal, read_reply
 from processes import await_
 from redis_data import FAR_MS, as_dict, as_file, payload
-from scenes import SOURCE, play, says, skip
+from scenes import SOURCE, has_lua, play, says, skip
 
 FAST = "--durability=os"
 PAST_MS = 1000
@@ -191,6 +191,49 @@ def a_long_write_does_not_bring_back_expired_fields(node):
     assert node.pipeline("HPEXPIRE d 0 FIELDS 1 f1", "HLEN d") == [[2], 17999]
 
 
+def time_stands_still_for_the_fields_of_a_long_script(node):
+    """The stored field `soon` makes the script start again, and is then missing for all of it."""
+    if not has_lua():
+        return
+    script = ("local soon = redis.call('HEXISTS', 'h', 'soon') redis.call('HSETEX', 'h', 'PX', 1, 'FIELDS', 1, 'own', 10) "
+              "for i = 1, 20000000 do end return {redis.call('HINCRBY', 'h', 'own', 1), redis.call('HLEN', 'h') - soon}")
+    for others in 1, 200:
+        node.is_running() or node.start(FAST)
+        replies = node.pipeline("DEL h", ["HSET", "h", *(word for f in names(others) for word in (f, 1))], "HSETEX h PX 30 FIELDS 1 soon 1", ["EVAL", script, 0])
+        assert replies[-1] == [11, others + 1]
+        await_("both fields to expire", lambda others=others: node.call("HLEN", "h") == others == len(node.call("HKEYS", "h")))
+
+
+def a_restore_skips_a_hash_whose_fields_have_expired(node, other):
+    node.start(FAST).call(*"HSETEX h PX 200 FIELDS 1 f old".split())
+    node.kill()
+    other.start(FAST).pipeline("HSET h live 1", "SET later 1 PX 200")
+    await_("the field's time to pass", lambda: not other.call("EXISTS", "later"))
+    dabbawal("restore", node.dir, "--keys", "", "--into", other.address)
+    assert state(other, "h") == {"live": ("1", -1)}
+
+
+def a_replay_keeps_the_times_and_spares_hyperloglogs(old, new):
+    old.start(FAST)
+    new.start(FAST, "--primary", old.peer)
+    old.await_followers(1, counting=False)
+    old.pipeline(f"HSETEX r PXAT {FAR_MS} FIELDS 1 code 1", "HSET w t old k 1", "PFADD p a")
+    new.await_lsn("applied_lsn", old.status()["commit_lsn"])
+    new.stop()
+    old.pipeline("COPY r copy", "RENAME r moved", "HDEL w t", f"HSETEX w PXAT {FAR_MS} FIELDS 1 t new", f"HPEXPIREAT w {FAR_MS} FIELDS 1 k", "HSET e a 1",
+                 "HEXPIRE e 900 FIELDS 1 a", "HPERSIST e FIELDS 1 a", "HINCRBY e n 2", f"HPEXPIREAT e {FAR_MS} FIELDS 1 n", "PFADD p b")
+    expected = {key: state(old, key) for key in ("copy", "moved", "w", "e")}
+    old.kill()
+    dabbawal("promote", new.start().resp, "--force")
+    new.pipeline("HSET w k newer", "PFADD p c d e")
+    expected["w"]["k"] = "newer", FAR_MS
+    old.start(FAST, "--primary", new.peer, "--auto-rejoin")
+    new.await_followers(1, counting=False)
+    (file,) = pathlib.Path(old.dir, "diverged").glob("*.blocks")
+    says(dabbawal("diverged", "replay", file, "--to", new.address, code=None), "both primaries may have added")
+    assert {key: state(new, key) for key in expected} == expected and new.call("PFCOUNT", "p") == 4
+
+
 def the_router_and_tokens_work(processes, node):
     router = Router(processes, node.start(FAST)).start()
     once = ["DW.ONCE", router.call("DW.TOKEN"), "HGETDEL", "h", "FIELDS", 1, "a"]
@@ -328,7 +371,8 @@ def linked_hashes_refuse_field_ttls(node):
 
 play(replies_equal_valkeys, expired_fields_are_invisible_before_their_removal, the_primary_removes_expired_fields,
      a_new_primary_finds_the_expired_fields, a_long_write_does_not_bring_back_expired_fields, the_router_and_tokens_work,
-     exports_and_diff_keep_the_times, restored_keys_keep_the_times, a_follower_hides_fields_without_its_primary,
-     the_files_of_real_servers_keep_the_times,
+     time_stands_still_for_the_fields_of_a_long_script, a_restore_skips_a_hash_whose_fields_have_expired,
+     a_replay_keeps_the_times_and_spares_hyperloglogs, exports_and_diff_keep_the_times, restored_keys_keep_the_times,
+     a_follower_hides_fields_without_its_primary, the_files_of_real_servers_keep_the_times,
      an_append_only_file_may_renew_a_field_whose_time_has_passed, dumps_of_the_newest_servers_load_or_name_the_cause,
      a_function_library_becomes_a_command, dump_refuses_a_stream_that_would_crash_its_reader, linked_hashes_refuse_field_ttls)

@@ -95,17 +95,17 @@ def the_commands_that_redis_sends_to_a_replica_work(node):
     assert [group_of(node, "s")[name] for name in ("pending", "last-delivered-id", "entries-read", "lag")] == [2, "8-0", 8, 2]
 
 
-def a_consumer_that_waits_in_vain_is_seen_but_not_active(node):
+def a_poll_creates_its_consumer_and_commits_nothing_else(node):
     def consumers():
         return [dict(zip(flat[::2], flat[1::2], strict=True)) for flat in node.call("XINFO", "CONSUMERS", "s", "g")]
 
     node.start()
     node.pipeline("XGROUP CREATE s g 0 MKSTREAM", "DW.XRESTORE s g old 1000")
-    with node.connect() as new, node.connect() as old:
+    lsn = node.status()["written_lsn"]
+    assert node.call(*"XREADGROUP GROUP g old STREAMS s >".split()) is None and node.status()["written_lsn"] == lsn
+    with node.connect() as new:
         new.send(f"DW.ONCE {node.call('DW.TOKEN')} XREADGROUP GROUP g new BLOCK 0 STREAMS s >")
         await_("the new consumer", lambda: len(consumers()) == 2)
-        old.send("XREADGROUP GROUP g old BLOCK 0 STREAMS s >")
-        await_("the old consumer's attempt", lambda: consumers()[1]["idle"] < 10**9 < consumers()[1]["inactive"])
         assert consumers()[0]["inactive"] == -1
         node.call("XADD", "s", 1, "f", "v")
         assert new.reply() == [["s", [["1-0", ["f", "v"]]]]] and consumers()[0]["inactive"] >= 0
@@ -123,4 +123,4 @@ def transactions_end_as_in_valkey(node):
 
 play(a_damaged_hyperloglog_is_refused_and_left_unchanged, pfcount_caches_its_result_only_where_it_may_write, each_key_needs_its_own_permission,
      writes_have_keyspace_events, the_lag_returns_to_zero_after_unread_entries_were_trimmed, the_commands_that_redis_sends_to_a_replica_work,
-     a_consumer_that_waits_in_vain_is_seen_but_not_active, transactions_end_as_in_valkey)
+     a_poll_creates_its_consumer_and_commits_nothing_else, transactions_end_as_in_valkey)

@@ -42,7 +42,8 @@ static unsigned categories_of(const struct cmd_spec *spec, unsigned asks) {
   for (size_t i = 0; i < sizeof members / sizeof *members; i++)
     if (strcmp(spec->group, members[i].group) == 0 || name_is_among(spec->name, members[i].commands))
       categories |= 1u << i;
-  return categories;
+  /* A user who is denied sorted sets must not reach them through the geo commands. */
+  return categories & 1u << IN_GEO ? categories | 1u << IN_SORTED_SET : categories;
 }
 
 static void add(const struct cmd_spec *spec, const struct subcommand *sub) {

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #define ID_TEXT_BYTES 128u
-#define SEEN_STEP_MS 50u /* a consumer that polls in vain causes at most one commit in this time */
 
 /* Redis accepts whatever strtoull does, except a negative number in canonical form. */
 static bool parse_part(const char *text, uint64_t *v) {
@@ -68,12 +67,10 @@ int reply_no_key_or_group(struct key_command *e, struct slice key, struct slice 
 
 int note_consumer_attempt(struct key_command *e, struct collection *c, struct slice group, struct slice name,
                           bool *changed) {
-  const uint64_t now_ms = key_command_now_ms(e);
-  struct stream_consumer who;
-  const int rc = stream_find_consumer(c, group, name, &who);
-  if (rc == DW_OK ? elapsed_ms(who.seen_ms, now_ms) < SEEN_STEP_MS : rc != DW_NOT_FOUND) return rc;
+  const int rc = stream_find_consumer(c, group, name, &(struct stream_consumer){0});
+  if (rc != DW_NOT_FOUND) return rc;
   *changed = true;
-  return stream_put_idle_consumer(c, group, name, now_ms);
+  return stream_put_idle_consumer(c, group, name, key_command_now_ms(e));
 }
 
 /* snprintf would take most of the time of a range read. */

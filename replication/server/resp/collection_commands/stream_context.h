@@ -18,8 +18,8 @@ const char *parse_stream_bound(struct slice, bool is_end, struct stream_id *);
 /* Replies that the key or its group does not exist. `suffix` ends the message. */
 int reply_no_key_or_group(struct key_command *, struct slice key, struct slice group, const char *suffix);
 
-/* Records that a consumer has tried to read or claim entries, and creates it if it is new. Sets *changed if the stream
- * must be saved. */
+/* Creates the consumer if it is new, and then sets *changed. An attempt that finds nothing does not reset the idle
+ * time, because each poll would then be a commit.  */
 int note_consumer_attempt(struct key_command *, struct collection *, struct slice group, struct slice name,
                           bool *changed);
 

@@ -279,7 +279,7 @@ static int xreadgroup(struct key_command *e, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("xread", -4, CMD_READ | CMD_PIPELINE, PERM_READ, run_blocking_read, xread, KEYS_FOUND_BY(stream_keys), "stream", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries of streams after the given IDs, or the last entry for the ID `+`. With BLOCK, waits until there are any.", SAME),
-    COMMAND("xreadgroup", -7, CMD_CHANGES, READ_AND_WRITE, cmd_xreadgroup, xreadgroup, KEYS_FOUND_BY(stream_keys), "stream", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers new entries to a consumer of a group if the ID is `>`, and otherwise its pending entries after that ID.", "Needs permission to read and to write the keys. A consumer's idle time may be up to 50 ms too long."),
+    COMMAND("xreadgroup", -7, CMD_CHANGES, READ_AND_WRITE, cmd_xreadgroup, xreadgroup, KEYS_FOUND_BY(stream_keys), "stream", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers new entries to a consumer of a group if the ID is `>`, and otherwise its pending entries after that ID.", "Needs permission to read and to write the keys. A call that delivers nothing does not reset the consumer's idle time."),
 };
 /* clang-format on */
 COMMAND_LIST(stream_read_commands, specs);

@@ -28,7 +28,7 @@ static int replay(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static const struct subcommand subs[] = {
-    {"state", 2, PERM_MONITOR, state_command, "", "Returns the state of the current or last migration, or nil.", 0},
+    {"state", 2, PERM_READ, state_command, "", "Returns the state of the current or last migration, or nil.", 0},
     {"begin", 4, ADMIN_CHANGE | PERM_WRITE | EVERY_KEY, change_command, "<expected-state> <state>", "Begins a migration in an empty cluster. Only DW.REPLAY can then change keys, and expired keys are not deleted.", 0},
     {"end", 4, ADMIN_CHANGE | PERM_WRITE | EVERY_KEY, change_command, "<expected-state> <state>", "Ends the migration, once no failover can lose its writes.", 0},
 };
