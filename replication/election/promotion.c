@@ -427,6 +427,8 @@ static void drained(struct promotion *p) {
          (ull)m->durable.lsn, (ull)p->self.durable.lsn);
   } else if (peer->answered && m->verdict == FENCE_REFUSED) {
     fail(p, DW_FENCED, "the primary refused the switchover: %s", m->text);
+  } else if (peer->answered && (m->fenced || m->role != DW_PRIMARY)) {
+    fail(p, DW_FENCED, "the primary refused the switchover: it is already handing over to another node");
   } else if (peer->answered && !m->writing && !promotion_has_more(&m->durable, &p->self.durable)) {
     choose_epoch(p);
     p->phase = PROMOTING_HANDING;

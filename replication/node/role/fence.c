@@ -120,12 +120,26 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
   return DW_OK;
 }
 
+static bool has_promised_another(struct node *n, const struct msg_fence *ask) {
+  struct engine_positions pos;
+  struct engine_promise promise;
+  engine_positions(n->e, &pos);
+  engine_promised(n->e, &promise);
+  return pos.fenced && promise.node_id != ask->node_id;
+}
+
 /* In a switchover the primary promises only when it has answered every logged write and has no more than the candidate.
  * Nothing may be logged between that check and the fence, so the pause is extended while the promise is written to
  * disk. A forced promotion skips all this. */
 static int promise_at_rest(struct peer *p, const struct msg_fence *ask, const char *address, bool *writing) {
   struct node *n = p->n;
   bool pauses = n->role == DW_PRIMARY && p->asked_pause && !ask->force, other;
+  /* Two candidates may have asked for a pause. With a promise each, both would win, and the second would replace the
+   * first after that one has acknowledged writes. */
+  if (pauses && has_promised_another(n, ask)) {
+    p->asked_pause = false;
+    return dw_fail(DW_FENCED, "it is already handing over to another node");
+  }
   if (pauses) {
     n->hands_over_to = ask->node_id; /* another candidate may have asked for a pause since */
     n->hands_over_until_ns = node_now(n) + FENCE_REST_NS;
