@@ -139,10 +139,11 @@ static bool overrides(const struct acl_catalog *all, const struct rule *later, c
   return known;
 }
 
-/* The grant of a newer release's command is dropped, because the removed rule might match it there. */
+/* The grant of a newer release's command is dropped, because the removed rule might match it there. -@admin also
+ * removes a command that needs both `write` and `admin`. */
 static bool keeps_grant(const struct acl_catalog *all, const struct rule *removed, const struct rule *grant) {
-  for (size_t i = 0; i < all->count; i++)
-    if (matches(grant, &all->at[i])) return !matches(removed, &all->at[i]);
+  for (const struct acl_command *c = all->at; c < all->at + all->count; c++)
+    if (matches(grant, c)) return !matches(removed, c) && !(c->rights & PERM_ADMIN && names_category(removed, "admin"));
   return false;
 }
 
@@ -202,6 +203,13 @@ static int deny(struct user_record *u, const struct acl_catalog *all, const stru
   return rewrite(u, all, m.lacks_grant || m.permitted ? r : NULL, r, NULL);
 }
 
+static bool undoes_denial(const struct user_record *u, const struct rule *wanted) {
+  struct rule r;
+  for (size_t at = 0; next_rule(u, &at, &r);)
+    if (r.allows && !r.grants && r.n == wanted->n && memcmp(r.name, wanted->name, r.n) == 0) return true;
+  return false;
+}
+
 static int allow(struct user_record *u, const struct acl_catalog *all, const struct rule *r, struct matched m) {
   const bool is_category = r->name[0] == '@';
   /* In Redis, +@read +@hash also grants HSET. Accepting it here would silently grant less. */
@@ -210,6 +218,7 @@ static int allow(struct user_record *u, const struct acl_catalog *all, const str
   if (is_category)
     return dw_fail(DW_INVALID, "A rule for this category can only allow a command that was denied. Grant its "
                                "permissions first, or allow single commands (see ACL CAT)");
+  if (undoes_denial(u, r)) return DW_OK; /* repeating a rule must not give more than the rule gave at first */
   /* Their handlers check permissions again, and some keep doing so after the command has ended. */
   if (strncmp(r->name, "dw.", 3) == 0)
     return dw_fail(DW_INVALID, "A DW command cannot be allowed by itself. Grant its permission (see ACL CAT)");

@@ -89,6 +89,7 @@ def a_grant_follows_later_rules(node):
     for rules, expected in {
         "+get +get +set": "+get +set", "+get -get": "", "+get -get +get": "+get", "+get +set -@read": "+set", "+get -@all": "",
         "+get +@read -get": "+@read -get", "+hget +get -@hash": "-@hash +get", "+get -ping": "-ping +get",
+        "+function|load +get -@admin": "+get", "-@dangerous +flushall +flushall": "-@dangerous +flushall",
         "+slowlog -slowlog|reset": "+slowlog|get +slowlog|len",
         # Releases without grants accept these, so they must not grant anything.
         "+@read +get -@read": "", "-get +get": "", "+client +acl +sentinel": "", "+@monitor +config": "+@monitor",
@@ -97,6 +98,9 @@ def a_grant_follows_later_rules(node):
         root.call("ACL", "SETUSER", "app", "reset", "~*", *rules.split())
         assert sorted(rules_of(root, "app").split()) == sorted(f"-@all {expected}".split()), (rules, rules_of(root, "app"))
     for command in "KEYS *", "FLUSHALL":
+        says(root.call("ACL", "DRYRUN", "app", *command.split()), "no permissions")
+    root.call("ACL", "SETUSER", "app", "-@dangerous", "+flushall", "+flushall", "+@read", "-@sortedset")
+    for command in "FLUSHALL", "GEOPOS k m":
         says(root.call("ACL", "DRYRUN", "app", *command.split()), "no permissions")
     says(root.ask("ACL", "SETUSER", "app", "reset", "+dw.feed"), "cannot be allowed by itself")
     says(root.ask("ACL", "SETUSER", "app", "+=get"), "Unknown command")
@@ -237,7 +241,7 @@ def await_switchover(nodes, to):
     await_(f"{to.name} to be the primary", lambda: to.ok("/primary"))
     assert await_settled(nodes) is to and to.status()["last_failover"]["cause"] == "switchover"
     for node in nodes:
-        eventually("the end of the switchover", lambda: node.call("INFO", "replication"), lambda info: "state:no-failover" in info)
+        eventually("the end of the switchover", lambda node=node: node.call("INFO", "replication"), lambda info: "state:no-failover" in info)
     to.await_followers(len(nodes) - 1)
 
 
@@ -276,6 +280,26 @@ def failover_with_etcd(processes, n1, n2, n3):
     switch_around(processes, (n1, n2, n3), "--coordinator", Etcd(processes).start().url, "--lease-ttl", "60s")
 
 
+def only_one_of_two_switchovers_wins(n1, n2, n3):
+    nodes = n1, n2, n3
+    start_cluster(nodes, "--mode", "async")
+    for _ in range(10):
+        old = await_settled(nodes)
+        old.await_followers(2)
+        candidates = [node for node in nodes if node is not old]
+        start = len(old.log())
+        clients = [node.connect() for node in candidates]
+        for client in clients:
+            client.send(["SENTINEL", "FAILOVER", "dabbawal"])
+        for client in clients:
+            client.reply()
+        for node in candidates:
+            eventually("the end of the switchover", lambda node=node: node.call("INFO", "replication"), lambda info: "state:no-failover" in info)
+        # A late candidate may take over from the winner. The old primary then votes again, but as a follower.
+        await_("the old primary to follow", lambda old=old, start=start: "now a follower" in old.log()[start:])
+        assert old.log()[start:].split("now a follower")[0].count("a vote for its promotion") == 1, old.log()[start:]
+
+
 def failover_is_refused_or_fails(n1, n2):
     start_cluster((n1, n2), "--mode", "async", own=lambda node: ("--priority", 0 if node is n2 else 100))
     n1.await_followers(1)
@@ -301,4 +325,5 @@ def failover_needs_peers(n1, n2):
 
 play(a_grant_allows_one_command_within_the_patterns, a_grant_follows_later_rules, a_grant_works_through_the_router, a_grant_keeps_a_cache_valid,
      monitor_shows_each_command_once, monitor_shows_no_secret, monitor_needs_access_to_all_data, waitaof_counts_only_synced_copies,
-     client_filters, failover_without_etcd, failover_with_etcd, failover_is_refused_or_fails, failover_needs_peers)
+     client_filters, failover_without_etcd, failover_with_etcd, only_one_of_two_switchovers_wins,
+     failover_is_refused_or_fails, failover_needs_peers)
