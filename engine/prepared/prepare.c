@@ -89,7 +89,7 @@ static int note_writes(struct write_view *v, struct slice operations) {
     if ((rc = body_next_op(operations.data, operations.n, &at, &op)) || needs_no_lock(&op)) continue;
     if (!ns_is_database(op.key[0]))
       return dw_fail(DW_INVALID, "nothing was prepared: a prepared transaction can only change keys; it cannot have "
-                                 "an idempotency token or a reservation");
+                                 "an idempotency token or a reservation, or change a function library");
     const struct key_lock written = key_lock_of_op(&op);
     rc = prepare_note_read(v, &written);
   }

@@ -97,7 +97,7 @@ if options.peer == "valkey":
     COMPARE[b"ZRANGE"] = same_scores
 use_programs(options.build)
 with Processes("versus") as processes:
-    ports = start_both(processes, path=valkey_path(options.build) if options.peer == "valkey" else None)
+    ports = start_both(processes, path=valkey_path() if options.peer == "valkey" else None)
     has_lua = os.environ.get("DW_LUA") != "OFF"  # asking the node would skip the scripts if EVAL were broken
     total = sum(run(seed, ports, has_lua) for seed in range(options.seed, options.seed + options.count))
     print(f"{total} commands in {options.count} sequences: the same replies")

@@ -14,7 +14,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/operations")
 from beside_redis import Redis
 from hosts import Page, Site
 from nodes import Etcd, Node, tls_context
-from processes import HOST, PATIENCE_S, await_, eventually, free_ports, http_ok
+from processes import HOST, PATIENCE_S, await_, free_ports, http_ok
 from scenes import PASSWORD, SOURCE, add_user, chosen, has_lua, says
 
 WITHOUT_EXAMPLES = "data-types", "job-queues", "long-commands"

@@ -26,9 +26,14 @@ class Redis(RespServer):
         return attempt(self.call, "PING")
 
 
-def valkey_path(build):
-    """Returns the Valkey of `./dw setup full`. Without it, the test ends as skipped."""
-    path = os.path.abspath(f"{build}/../peers/valkey/bin/valkey-server")
+def peer_path(name):
+    """Returns where `./dw setup full` installs the newer server `name`, which is redis or valkey."""
+    return os.path.abspath(f"{__file__}/../../../build/peers/{name}/bin/{name}-server")
+
+
+def valkey_path():
+    """Without Valkey, the test ends as skipped."""
+    path = peer_path("valkey")
     if not os.path.exists(path):
         print("skipped: Valkey is not installed; run ./dw setup full")
         sys.exit(0)

@@ -5,12 +5,11 @@ import os
 import random
 import threading
 
-from beside_redis import Redis
+from beside_redis import Redis, peer_path
 from nodes import Server, attempt, encode, tool
 from processes import await_
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-PEERS = {"redis7": None, "redis8": f"{ROOT}/build/peers/redis/bin/redis-server", "valkey9": f"{ROOT}/build/peers/valkey/bin/valkey-server"}
+PEERS = {"redis7": None, "redis8": peer_path("redis"), "valkey9": peer_path("valkey")}
 LIBRARY = "#!lua name=lib%d\nredis.register_function('f%d', function(keys) return redis.call('INCRBY', keys[1], %d) end)"
 
 

@@ -48,7 +48,8 @@ static int restart_reader(struct live_load *l, const struct migration_state *sta
   l->reader = NULL;
   l->options.from = *state;
   l->sent = 0;
-  return fatal(l, redis_reader_start(&l->options, &l->reader));
+  const int rc = redis_reader_start(&l->options, &l->reader);
+  return l->reader ? DW_OK : fatal(l, rc ? rc : DW_IO);
 }
 
 static int continue_at(struct live_load *l, const struct migration_state *state) {

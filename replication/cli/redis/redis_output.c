@@ -124,7 +124,8 @@ int redis_output_flush(struct redis_output *o) {
   if (strcmp(o->next, o->stored) == 0) return DW_OK;
   int rc = watch_position(o);
   if (rc == DW_OK) rc = queue_transaction(o);
-  for (size_t i = 0; rc == DW_OK && i < o->ready_commands + 5; i++) rc = resp_client_read(o->client, &reply);
+  for (size_t i = 0; rc == DW_OK && i < o->ready_commands + 4; i++) rc = resp_client_read(o->client, &reply);
+  if (rc == DW_OK) rc = resp_client_read(o->client, &reply); /* EXEC's */
   if (rc == DW_OK && reply->kind != '*') rc = dw_fail(DW_IO, "the position in Redis has changed");
   if (rc) return classify(rc);
   if (reply->has_error) return mark_damaged(o, reply);

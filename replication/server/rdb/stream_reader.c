@@ -124,7 +124,9 @@ static int begin_group(struct rdb_value *r, struct stream_id last_id, int64_t en
 
 static int begin_consumer(struct rdb_value *r, struct slice name, uint64_t seen_ms) {
   const int rc = check_name(r, name);
-  return rc ? rc : emit_in_group(r, &(struct rdb_item){.kind = RDB_CONSUMER, .consumer = {name, seen_ms, 0}});
+  return rc ? rc
+            : emit_in_group(r,
+                            &(struct rdb_item){.kind = RDB_CONSUMER, .consumer = {.name = name, .seen_ms = seen_ms}});
 }
 
 static struct listed_pending *listed(const struct rdb_value *r, size_t *count) {

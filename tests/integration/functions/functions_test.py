@@ -8,13 +8,13 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
-from beside_redis import Redis
+from beside_redis import Redis, peer_path
 from markers import deliver, pull, start_named, token
 from nodes import Client, Refused, Router, dabbawal, kill_and_promote, read_reply, start_cluster, tool
 from processes import await_
-from scenes import FOREVER, PASSWORD, SOURCE, SPIN, add_user, play, says, skip
+from scenes import FOREVER, PASSWORD, SPIN, add_user, play, says, skip
 
-VALKEY = f"{SOURCE}/build/peers/valkey/bin/valkey-server"
+VALKEY = peer_path("valkey")
 INCR = "return redis.call('INCR', keys[1])"
 
 

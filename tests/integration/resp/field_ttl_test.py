@@ -8,18 +8,18 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from beside_redis import Redis
+from beside_redis import Redis, peer_path
 from nodes import Refused, Router, dabbawal, read_reply
 from processes import await_
 from redis_data import FAR_MS, as_dict, as_file, payload
-from scenes import SOURCE, has_lua, play, says, skip
+from scenes import has_lua, play, says, skip
 
 FAST = "--durability=os"
 PAST_MS = 1000
 
 
 def start_peer(processes, name, *flags):
-    path = f"{SOURCE}/build/peers/{name}/bin/{name}-server"
+    path = peer_path(name)
     return Redis(processes, path).start(*flags) if os.path.exists(path) else skip(f"{path} is missing")
 
 
@@ -369,7 +369,16 @@ def linked_hashes_refuse_field_ttls(node):
     assert state(node, "both:h") == {"c": ("3", -1)}
 
 
-play(replies_equal_valkeys, expired_fields_are_invisible_before_their_removal, the_primary_removes_expired_fields,
+def eviction_prefers_a_hash_whose_fields_all_expire(node):
+    client = node.start(FAST, "--max-bytes", "1MiB").connect()
+    client.pipeline(*(["SET", f"keep{i}", "x" * 1000] for i in range(500)))
+    client.pipeline(*(["HSETEX", f"h{i}", "EX", 5000, "FIELDS", 1, "f", "x" * 1000] for i in range(1000)))
+    await_("the eviction", lambda: client.call("DBSIZE") < 1100)
+    assert len(client.call("KEYS", "keep*")) == 500
+
+
+play(eviction_prefers_a_hash_whose_fields_all_expire, replies_equal_valkeys,
+     expired_fields_are_invisible_before_their_removal, the_primary_removes_expired_fields,
      a_new_primary_finds_the_expired_fields, a_long_write_does_not_bring_back_expired_fields, the_router_and_tokens_work,
      time_stands_still_for_the_fields_of_a_long_script, a_restore_skips_a_hash_whose_fields_have_expired,
      a_replay_keeps_the_times_and_spares_hyperloglogs, exports_and_diff_keep_the_times, restored_keys_keep_the_times,

@@ -38,7 +38,10 @@ static void number_to_word(lua_State *L, int at) {
  * returns false. */
 static bool take_words(lua_State *L, struct cmd *cmd) {
   cmd->argc = (size_t)lua_gettop(L);
-  if (!cmd->argc) return !push_error(L, "Please specify at least one argument for this redis lib call");
+  if (!cmd->argc) {
+    push_error(L, "Please specify at least one argument for this redis lib call");
+    return false;
+  }
   if (cmd->argc > FEW_WORDS) {
     cmd->argv = lua_newuserdata(L, cmd->argc * sizeof *cmd->argv);
     cmd->argl = lua_newuserdata(L, cmd->argc * sizeof *cmd->argl);
