@@ -66,10 +66,11 @@ struct failover_options {
   const char *region, *preferred_region; /* "": none */
   const char *address;                   /* that other nodes connect to */
   const char *client_address;            /* "": unknown */
+  const char *peers;                     /* the other nodes' addresses, separated by commas; may be NULL */
   uint32_t priority;                     /* 0: never promoted */
   uint32_t nodes, acks;                  /* of the cluster, this one included; but see failover_membership */
   bool first;                            /* takes the lease of a cluster that has no record yet */
-  bool wait_for_peers;                   /* `first` applies only once all other nodes are known to have no data */
+  bool wait_for_peers;                   /* `first` applies only once all `peers` are known to have no data */
   bool keep;                             /* serves on without the coordinator, as long as enough followers confirm */
   bool early;                            /* see above */
   uint64_t ttl_ns, renew_ns, poll_ns;

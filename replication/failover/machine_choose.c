@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "replication/failover/machine_internal.h"
+#include "replication/util/address.h"
 
 #define HOUR_MS 3600000ull
 #define REFRESH_NS (60000 * MS) /* of a member key of which nothing changes: for people, and for the audit log */
@@ -218,17 +219,24 @@ static bool virgin(const struct failover *f) {
   return !f->view.has_record || (r->epoch == 0 && r->node_id == f->opt.node_id);
 }
 
+static bool has_registered(const struct failover *f, const char *address) {
+  for (uint32_t i = 0; i < f->view.member_count; i++)
+    if (strcmp(f->view.members[i].address, address) == 0) return true;
+  return false;
+}
+
 /* An empty coordinator does not prove that there is no cluster, because it may have lost its data too. */
 bool failover_cluster_may_exist(const struct failover *f) {
   if (!f->opt.wait_for_peers || f->view.has_record) return false;
   if (!hash128_zero(&f->st.cluster)) return true;
-  uint32_t empty = 1;
   for (const struct failover_member *m = f->view.members; m < f->view.members + f->view.member_count; m++) {
     if (m->node_id == f->opt.node_id) continue;
     if (m->epoch || !hash128_zero(&m->cluster)) return true;
-    empty++;
   }
-  return empty < f->opt.nodes;
+  char address[ADDRESS_BYTES];
+  for (const char *list = f->opt.peers; list && address_next(&list, address);)
+    if (!has_registered(f, address)) return true;
+  return false;
 }
 
 /* Somebody's log is of a newer epoch than this node's: whoever is primary in the older one can be followed by nobody

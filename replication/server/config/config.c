@@ -13,6 +13,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -50,6 +51,7 @@ struct loading {
   struct buf *errors, *warnings;
   bool failed, no_memory;
   bool unread; /* the file, or its end: what is missing may stand there */
+  unsigned long memory_percent; /* 0 unless --memory is a percentage */
   struct given given[OPTIONS_MAX];
   const char *flag_value[OPTIONS_MAX];
 };
@@ -191,6 +193,7 @@ static bool take_amount(struct loading *l, const struct option *o, const struct 
              takes_share ? ", or a percentage from 1% to 100%" : "");
     return false;
   }
+  if (takes_share) l->memory_percent = strchr(text, '%') ? strtoul(text, NULL, 10) : 0;
   if (v < min || v > o->max) {
     char low[32], high[32];
     option_show(o, min, low, sizeof low);
@@ -385,10 +388,20 @@ static const char *variable_name(const char *entry, char name[VARIABLE_BYTES]) {
   return name;
 }
 
-/* Kubernetes sets NAME_PORT... and NAME_SERVICE_HOST for each service, and the logins are not options of a node. */
-static bool has_other_purpose(const char *variable) {
-  return strstr(variable, "_PORT") || strstr(variable, "_SERVICE_HOST") || strstr(variable, "_PASSWORD") ||
-         strstr(variable, "_USER");
+/* Kubernetes sets the variables of these patterns for each service. */
+static bool has_other_purpose(const struct loading *l, const char *entry) {
+  static const char *const patterns[] = {"*_SERVICE_HOST=*",
+                                         "*_SERVICE_PORT[=_]*",
+                                         "*_PORT=*p://*",
+                                         "*_PORT_[0-9]*P[=_]*",
+                                         (COORD_PASSWORD_VARIABLE "=*")};
+  for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+    if (fnmatch(patterns[i], entry, 0) == 0) return true;
+  return l->kind == DAEMON_ROUTER && fnmatch("DABBAWAL_PASSWORD=*", entry, 0) == 0;
+}
+
+static bool is_login(const char *name) {
+  return strcmp(name, "user") == 0 || strcmp(name, "password") == 0 || strcmp(name, "password-file") == 0;
 }
 
 /* An unknown variable is not an error, because other programs add variables. Its value may be secret. */
@@ -403,7 +416,11 @@ static void take_variable(struct loading *l, const char *entry) {
   name[n] = 0;
   const size_t k = option_find_in(l->options, name, n);
   if (k == l->options.count) {
-    if (has_other_purpose(variable) || option_find(name, n) < option_count) return; /* a router shares a node's image */
+    if (has_other_purpose(l, entry) || option_find(name, n) < option_count) return; /* a router shares a node's image */
+    if (is_login(name)) {
+      warn(l, &at, "the node ignores this variable, and it sets no password; create users with `dabbawal user add`");
+      return;
+    }
     const char *meant = similar_option(l, name);
     warn(l, &at, "this variable is ignored, because there is no option --%s%s%s%s", name,
          meant ? ": did you mean --" : "", meant ? meant : "", meant ? "?" : "");
@@ -589,10 +606,10 @@ static void cross_checks(struct loading *l) {
 }
 
 /* One list for all nodes will do: this one, by the address that it listens on or advertises, is none of its peers. How
- * many there are decides how many promises a promotion needs. */
-static void forget_self(char **peers, const char *self) {
-  if (!*peers || !self) return;
-  size_t n = strlen(self);
+ * many there are decides how many promises a promotion needs. Returns whether the list had the address. */
+static bool forget_self(char **peers, const char *self) {
+  if (!*peers || !self) return false;
+  const size_t n = strlen(self), before = strlen(*peers);
   for (char *at = *peers; *at;) {
     size_t len = strcspn(at, ",");
     char *next = at + len + (at[len] == ',');
@@ -603,9 +620,32 @@ static void forget_self(char **peers, const char *self) {
   }
   size_t left = strlen(*peers);
   if (left && (*peers)[left - 1] == ',') (*peers)[left - 1] = 0;
-  if (left) return;
+  if (left) return left < before;
   free(*peers);
   *peers = NULL;
+  return true;
+}
+
+/* With --wait-for-peers, a node that the others do not count in their elections must not create their cluster. */
+static void separate_self_from_peers(struct loading *l) {
+  struct config *c = l->c;
+  const char *self = c->advertise ? c->advertise : c->listen;
+  const bool listed = forget_self(&c->peers, self);
+  forget_self(&c->peers, c->listen);
+  if (listed || !self || !c->wait_for_peers || l->kind != DAEMON_PRIMARY) return;
+  c->engine.role = DW_FOLLOWER;
+  warn(l, &(struct place){.name = "wait-for-peers"},
+       "this node can only join a cluster, not create one, because --peers does not include its address %.100s", self);
+}
+
+static void plan_memory(struct loading *l) {
+  const struct place at = {.name = "memory"};
+  if (config_memory_plan(l->c) == DW_OK) return;
+  if (l->memory_percent)
+    complain(l, &at, "%lu%% of the available %lluMiB: %s", l->memory_percent,
+             (unsigned long long)(memory_limit() >> 20), dw_last_error());
+  else
+    complain(l, &at, "%s", dw_last_error());
 }
 
 /* What automatic failover can't do without. */
@@ -682,11 +722,10 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
   l.usual = *c;
   if (!take_flags_and_file(&l, argc, argv)) return DW_OK;
   note_origins(&l);
-  forget_self(&c->peers, c->listen);
-  forget_self(&c->peers, c->advertise);
+  separate_self_from_peers(&l);
   cross_checks(&l);
   failover_checks(&l);
-  if (!l.failed && config_memory_plan(c)) complain(&l, &(struct place){.name = "memory"}, "%s", dw_last_error());
+  if (!l.failed) plan_memory(&l);
   c->engine.listen = c->listen;
   c->engine.primary = c->primary;
   c->engine.peers = c->peers;

@@ -747,6 +747,21 @@ START_TEST(the_leader_records_a_membership_version_once_it_is_committed) {
 }
 END_TEST
 
+START_TEST(other_empty_nodes_do_not_replace_the_listed_peers) {
+  struct failover f = {.opt = {.node_id = 1, .nodes = 3, .wait_for_peers = true}};
+  f.opt.peers = "db2:7400,db3:7400";
+  f.view.members[0] = (struct failover_member){.node_id = 2, .address = "db2:7400"};
+  f.view.members[1] = (struct failover_member){.node_id = 4, .address = "db4:7400"};
+  f.view.members[2] = (struct failover_member){.node_id = 3, .address = "db3:7400"};
+  f.view.member_count = 2;
+  ck_assert(failover_cluster_may_exist(&f));
+  f.view.member_count = 3;
+  ck_assert(!failover_cluster_may_exist(&f));
+  f.view.members[1].epoch = 1;
+  ck_assert(failover_cluster_may_exist(&f));
+}
+END_TEST
+
 START_TEST(only_voters_are_waited_for) {
   char score[FAILOVER_WHY];
   uint32_t missing;
@@ -853,6 +868,7 @@ int main(void) {
   tcase_add_test(t, it_fetches_that_change_if_it_has_promised_a_higher_epoch);
   tcase_add_test(t, it_asks_its_peers_for_that_change_if_no_key_shows_a_longer_log);
   tcase_add_test(t, the_leader_records_a_membership_version_once_it_is_committed);
+  tcase_add_test(t, other_empty_nodes_do_not_replace_the_listed_peers);
   tcase_add_test(t, only_voters_are_waited_for);
   tcase_add_test(t, a_primary_neither_hands_over_nor_gives_way_to_a_node_without_a_vote);
   tcase_add_test(t, a_primary_stays_without_a_lease_only_with_the_acks_of_both_versions);

@@ -350,6 +350,40 @@ START_TEST(waiting_for_peers_needs_a_coordinator) {
 }
 END_TEST
 
+START_TEST(logins_and_lookalikes_of_service_variables_cause_warnings) {
+  char *ignored[] = {"DABBAWAL_PASSWORD=secret", "DABBAWAL_USER=secret", "DABBAWAL_ADMIN_PASSWORD=secret",
+                     "DABBAWAL_RESP_PORT=6400",  "DABBAWAL_PORT=6400",   "DABBAWAL_PORTS=6400"};
+  for (size_t i = 0; i < sizeof ignored / sizeof *ignored; i++) {
+    char *variables[] = {"DABBAWAL_SERVICE_PORT=6400", "DABBAWAL_SERVICE_PORT_RESP=6400",
+                         "DABBAWAL_PORT_6400_TCP=tcp://127.0.0.1:6400", ignored[i], NULL};
+    LOAD_IN(variables, PRIMARY_BASE, "--from-env");
+    const char *warnings = (char *)config.warnings.data;
+    ck_assert_msg(strncmp(warnings, ignored[i], strcspn(ignored[i], "=")) == 0, "%s: %s", ignored[i], warnings);
+    ck_assert(!strstr(warnings, "secret") && (i > 1 || strstr(warnings, "dabbawal user add")));
+    done();
+  }
+}
+END_TEST
+
+START_TEST(only_a_listed_peer_creates_a_cluster) {
+  char *variables[] = {NULL};
+  for (int listed = 0; listed < 2; listed++) {
+    LOAD_IN(variables, PRIMARY_BASE, "--wait-for-peers", "--peers", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3",
+            "--advertise", listed ? "127.0.0.1:3" : "127.0.0.1:4");
+    ck_assert_int_eq(config.engine.role, listed ? DW_PRIMARY : DW_FOLLOWER);
+    ck_assert_int_eq(!strstr((char *)config.warnings.data, "can only join"), listed);
+    done();
+  }
+}
+END_TEST
+
+START_TEST(a_percentage_that_is_too_small_is_named) {
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--memory", "1%", "--block-cache", "512GiB"), DW_INVALID);
+  ck_assert_ptr_nonnull(strstr((char *)errors.data, "--memory: 1% of the available "));
+  done();
+}
+END_TEST
+
 START_TEST(memory_may_be_a_percentage) {
   static const char *const wrong[] = {"0%", "101%", "%", "-5%", "50%%", "12.5%", "18446744073709551666%"};
   ck_assert_int_eq(LOAD(PRIMARY_BASE, "--memory", "50%"), DW_OK);
@@ -751,6 +785,9 @@ int main(void) {
   tcase_add_test(t, variables_are_not_read_unless_asked_for);
   tcase_add_test(t, mistakes_in_variables_are_named_and_secrets_are_not);
   tcase_add_test(t, waiting_for_peers_needs_a_coordinator);
+  tcase_add_test(t, logins_and_lookalikes_of_service_variables_cause_warnings);
+  tcase_add_test(t, only_a_listed_peer_creates_a_cluster);
+  tcase_add_test(t, a_percentage_that_is_too_small_is_named);
   tcase_add_test(t, memory_may_be_a_percentage);
   tcase_add_test(t, quotes_around_a_value_are_no_part_of_it);
   tcase_add_test(t, data_that_lies_under_a_name_with_quotes_is_found);
