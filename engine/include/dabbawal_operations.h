@@ -64,7 +64,8 @@ typedef enum {
   DW_OP_PERSIST              /* a key of any type no longer expires; `count` is 1 if the key exists */
 } dw_operation_kind;
 
-/* Set the members that the operation does not use to 0. */
+/* Set the members that the operation does not use to 0. A trim refuses a `limit` of 0, or a range from 0 to 0, with
+ * DW_INVALID. To remove all elements on purpose, also set `start` to DW_ALL. */
 typedef struct {
   dw_operation_kind kind;
   int reverse;
@@ -108,6 +109,9 @@ DW_API int dw_operate(dw_engine *, const dw_write_options *, const dw_token *, c
  * error. The operation sees the transaction's earlier writes, and its own change is committed with them. The key counts
  * as read, so a change of any of its elements by another writer makes the commit fail with DW_CONFLICT. So does a key
  * that expires between a change and the commit. Iterators that show collections do not see these changes.
+ *
+ * If the transaction has a token and takes or delivers elements, its commit fails with DW_INVALID. A transaction that
+ * repeats a committed token changes nothing, and the counts and stream IDs that it has seen are not the original ones.
  *
  * Errors: those of dw_txn_get, and DW_WRONG_TYPE, DW_NOT_FOUND and DW_INVALID as above. The transaction can continue
  * after them, unless a read error or a lack of memory has interrupted a change; it has then ended without a commit. The

@@ -6,18 +6,23 @@
 #ifndef DABBAWAL_OPERATIONS_HPP
 #define DABBAWAL_OPERATIONS_HPP
 
+#include <limits>
+
 #include "dabbawal_engine.hpp"
 #include "dabbawal_operations.h"
 
 namespace dabbawal::collections {
 
-/* Builds a dw_operation. It borrows all strings. Its range includes all elements until `range` is called. */
+/* Builds a dw_operation. It borrows all strings. By default, a read returns all elements, a trim keeps all, and a pop
+ * or a delivery to a consumer takes one. */
 class operation {
 public:
   operation(dw_operation_kind kind, std::string_view key) noexcept {
     raw_.kind = kind;
     raw_.key = to_bytes(key);
     range(0);
+    scores(-std::numeric_limits<double>::infinity(), std::numeric_limits<double>::infinity());
+    limit(kind == DW_OP_STREAM_RANGE || kind == DW_OP_STREAM_TRIM ? DW_ALL : 1);
   }
   /* Each of these adds an element. */
   operation &name(std::string_view text, double score = 0) { return add({to_bytes(text), {}, score, {}, 0}); }

@@ -156,6 +156,16 @@ static const uint8_t *take(const uint8_t *p, struct add *a) {
   return a->key + a->klen;
 }
 
+bool adds_next_key(const struct plan *p, uint32_t ops, size_t *at, struct slice *key) {
+  struct add a;
+  if (*at == p->adds.len) return false;
+  const uint8_t *end = take(p->adds.data + *at, &a);
+  if (a.after > ops) return false;
+  *key = (struct slice){a.key, a.klen};
+  *at = (size_t)(end - p->adds.data);
+  return true;
+}
+
 void adds_prefetch(const struct plan *p, dw_engine *e, struct prefetch_set **set) {
   const uint8_t *at = p->adds.data;
   for (uint32_t i = 0; i < p->adds_n; i++) {

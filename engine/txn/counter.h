@@ -9,6 +9,8 @@
 #include "engine/txn/batch_plan.h"
 #include "wal/format.h"
 
+struct slice;
+
 struct counter_deltas {
   uint32_t n;
   size_t bytes;
@@ -31,6 +33,9 @@ void counter_record_delta(struct counter_deltas *, uint32_t op, int64_t delta);
 /* Adds the recorded increments to the commit's extension. They refer to operations of `out` by index, so the write
  * must have no other operations; see write_view_batch and write_view_drop_batch. */
 int counter_write_deltas(struct write_view *, dw_batch *out, const struct counter_deltas *);
+/* Returns the key of the plan's increment at offset *at, and advances *at. Returns false if there is none, or if more
+ * than `ops` of the batch's operations precede it. */
+bool adds_next_key(const struct plan *, uint32_t ops, size_t *at, struct slice *key);
 
 #define COUNTER_TEXT_BYTES 21u                                  /* includes the terminating NUL */
 bool counter_parse(const char *text, size_t n, int64_t *value); /* like Redis, accepts only the canonical form */

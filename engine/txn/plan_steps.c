@@ -72,6 +72,17 @@ void steps_each_key(const struct plan *p, void (*visit)(void *, const void *, si
   }
 }
 
+int steps_check_token(const struct plan *p) {
+  struct step s;
+  for (size_t at = 0; p->has_token && at < p->steps.len; at += s.size) {
+    (void)decode(p->steps.data + at, &s);
+    if (operation_spec_of(&s.op)->traits & OPERATION_TAKES)
+      return dw_fail(DW_INVALID, "a transaction that pops elements or delivers a group's entries cannot have a token, "
+                                 "because a retry would return elements that it has not taken");
+  }
+  return DW_OK;
+}
+
 static int run(const uint8_t *encoded, const struct keyspace *k, struct plan_result *result) {
   struct step s;
   const uint8_t *bytes = decode(encoded, &s);

@@ -16,6 +16,8 @@ int steps_reserve(dw_batch *, const dw_operation *);
 void steps_add(dw_batch *, const struct execution *);
 /* Runs the remaining steps that were added while the plan had at most `adds` increments. */
 int steps_apply(struct plan_own *, uint32_t adds, dw_batch *out, struct plan_result *);
+/* Returns DW_INVALID if the plan has both a token and a step that takes or delivers elements. */
+int steps_check_token(const struct plan *);
 void steps_each_key(const struct plan *, void (*visit)(void *arg, const void *key, size_t n), void *arg);
 
 #endif

@@ -20,6 +20,7 @@
 #include "engine/role/withhold.h"
 #include "engine/store/over.h"
 #include "engine/txn/batch_plan.h"
+#include "engine/txn/plan_steps.h"
 #include "engine/txn/txn_collections.h"
 #include "engine/txn/txn_read_set.h"
 #include "engine/txn/txn_write_set.h"
@@ -202,12 +203,14 @@ int dw_txn_operate(dw_txn *t, const dw_operation *op, dw_result *result) {
 
 /* ---- committing ---------------------------------------------------------------------------- */
 
-/* Freezes the read set and attaches it to the batch. */
+/* Checks the plan, freezes the read set and attaches it to the batch. */
 static int close_reads(dw_txn *t) {
   plan_result_publish(&(struct plan_result){.failed = UINT32_MAX}); /* a batch without a plan publishes no result */
   if (!t->reads) return DW_OK;
   struct plan *p = plan_of(&t->batch);
   if (!p) return DW_NO_MEMORY;
+  const int rc = steps_check_token(p);
+  if (rc) return rc;
   if (!p->reads) p->reads = read_set_ref(t->reads);
   read_set_close(t->reads, true);
   return DW_OK;

@@ -15,7 +15,10 @@ struct txn_collections {
   dw_batch *batch;
 
   struct hash_index keys; /* an array of struct txn_key */
-  size_t seen_bytes;      /* the batch's operations up to here have invalidated the copies of their keys */
+  struct {
+    size_t bytes, adds, ttls; /* offsets in the batch's body and in its plan */
+    uint32_t ops;
+  } seen; /* `keys` reflects the batch up to here */
   uint32_t clears;
 };
 

@@ -92,6 +92,24 @@ START_TEST(operations_run_alone_and_in_transactions) {
 }
 END_TEST
 
+START_TEST(operations_have_safe_defaults) {
+  using collections::operation;
+  engine db(root / "db");
+  operate(db, operation(DW_OP_LIST_PUSH, "l").value("a").value("b"));
+  operate(db, operation(DW_OP_ZSET_ADD, "z").name("low", -1).name("high", 5));
+  operate(db, operation(DW_OP_GROUP_CREATE, "s").group("g"));
+  for (int i = 0; i < 2; i++) operate(db, operation(DW_OP_STREAM_ADD, "s").field("f", "v"));
+  ck_assert_uint_eq(operate(db, operation(DW_OP_STREAM_TRIM, "s")).count(), 0);
+  ck_assert_int_eq(try_operate(db, operation(DW_OP_STREAM_TRIM, "s").limit(0)).error().code(), DW_INVALID);
+  ck_assert_int_eq(try_operate(db, operation(DW_OP_LIST_TRIM, "l").range(0, 0)).error().code(), DW_INVALID);
+  ck_assert_uint_eq(query(db, operation(DW_OP_STREAM_RANGE, "s")).size(), 2);
+  ck_assert_uint_eq(query(db, operation(DW_OP_ZSET_RANGE_BY_SCORE, "z")).size(), 2);
+  ck_assert_uint_eq(operate(db, operation(DW_OP_LIST_POP, "l")).size(), 1);
+  ck_assert_uint_eq(operate(db, operation(DW_OP_GROUP_READ, "s").group("g", "me")).size(), 1);
+  ck_assert_uint_eq(operate(db, operation(DW_OP_STREAM_TRIM, "s").limit(0).range(DW_ALL)).count(), 2);
+}
+END_TEST
+
 START_TEST(hashes_and_sets_are_written_and_read) {
   engine db(root / "db");
   const dw_token token = dabbawal::make_token();
@@ -398,6 +416,7 @@ static void add_feature_cases(TCase *t) {
   tcase_add_test(t, conditions_guard_a_batch);
   tcase_add_test(t, a_transaction_has_counters_a_token_and_an_asynchronous_commit);
   tcase_add_test(t, operations_run_alone_and_in_transactions);
+  tcase_add_test(t, operations_have_safe_defaults);
   tcase_add_test(t, hashes_and_sets_are_written_and_read);
   tcase_add_test(t, a_feed_continues_at_its_consumers_position);
   tcase_add_test(t, an_encrypted_node_is_backed_up_and_restored);

@@ -69,6 +69,7 @@ static int check_elements(const char *call, const dw_operation *op) {
     if (is_dangling(e->name) || is_dangling(e->value))
       return dw_fail(DW_INVALID, "%s: element %zu has a NULL pointer whose size is not 0", call, i);
     if (isnan(e->score)) return dw_fail(DW_INVALID, "%s: the score of element %zu is not a number", call, i);
+    if (specs[op->kind].traits == READS) continue; /* a name that is too long is just not found */
     rc = collection_check_size(type == VALUE_HASH ? "hash field" : "member", e->name.size, COLLECTION_MEMBER_BYTES);
     if (rc == DW_OK)
       rc = collection_check_size(type == VALUE_HASH ? "hash value" : "value", e->value.size, COLLECTION_VALUE_BYTES);
@@ -77,6 +78,12 @@ static int check_elements(const char *call, const dw_operation *op) {
   if (rc || op->kind != DW_OP_STREAM_ADD) return rc;
   if (!op->element_count) return dw_fail(DW_INVALID, "%s: a stream entry needs at least one field", call);
   return collection_check_size("stream entry", entry_bytes, COLLECTION_VALUE_BYTES);
+}
+
+/* A member that the caller has forgotten to set must not empty a collection. */
+static bool is_unset_trim(const dw_operation *op) {
+  if (op->kind == DW_OP_LIST_TRIM) return !op->start && !op->stop;
+  return op->kind == DW_OP_STREAM_TRIM && !op->limit && op->start != (int64_t)DW_ALL;
 }
 
 int operation_check(const char *call, const dw_operation *op) {
@@ -91,6 +98,9 @@ int operation_check(const char *call, const dw_operation *op) {
   if ((op->kind == DW_OP_EXPIRE_AFTER || op->kind == DW_OP_EXPIRE_AT) && (!op->ms || op->ms > DW_MAX_DEADLINE_MS))
     return dw_fail(DW_INVALID, "%s: a TTL or an expiry time must be from 1 to %llu ms", call,
                    (unsigned long long)DW_MAX_DEADLINE_MS);
+  if (is_unset_trim(op))
+    return dw_fail(DW_INVALID, "%s: the trim's `%s` is 0; to remove all elements, also set `start` to DW_ALL", call,
+                   op->kind == DW_OP_LIST_TRIM ? "stop" : "limit");
   int rc = batch_check_key(op->key.data, op->key.size);
   if (rc == DW_OK) rc = collection_check_size("group name", op->group.size, STREAM_NAME_BYTES);
   if (rc == DW_OK) rc = collection_check_size("consumer name", op->consumer.size, STREAM_NAME_BYTES);

@@ -99,6 +99,17 @@ int run_group_create(struct execution *x, struct collection *c) {
   return stream_put_group(c, slice_of(x->op->group), id_of(x->op->id), STREAM_UNKNOWN);
 }
 
+/* As with XREADGROUP and XAUTOCLAIM, a consumer joins the group even if it gets no entry. */
+static int join_group(struct execution *x, struct collection *c, struct stream_group *group) {
+  const struct slice name = slice_of(x->op->group), consumer = slice_of(x->op->consumer);
+  int rc = find_group(x, c, group);
+  if (rc) return rc;
+  rc = stream_find_consumer(c, name, consumer, &(struct stream_consumer){0});
+  if (rc != DW_NOT_FOUND) return rc;
+  x->changed = true;
+  return stream_put_idle_consumer(c, name, consumer, x->now_ms);
+}
+
 /* Adds the entry to the result, and makes it a pending entry of the consumer. */
 static int deliver(struct execution *x, struct collection *c, struct stream_entry entry, uint64_t deliveries) {
   const struct slice group = slice_of(x->op->group), consumer = slice_of(x->op->consumer);
@@ -112,7 +123,7 @@ int run_group_read(struct execution *x, struct collection *c) {
   struct stream_cursor cursor = {0};
   struct stream_group group;
   struct stream_entry entry;
-  int rc = find_group(x, c, &group);
+  int rc = join_group(x, c, &group);
   if (rc) return rc;
   struct stream_id from = group.last_id;
   if (!stream_id_increment(&from)) return DW_OK;
@@ -136,7 +147,7 @@ int run_group_claim(struct execution *x, struct collection *c) {
   struct stream_cursor cursor = {0};
   struct stream_group group;
   struct stream_pending pending;
-  int rc = find_group(x, c, &group);
+  int rc = join_group(x, c, &group);
   if (rc) return rc;
   rc = stream_seek_pending(&cursor, c, slice_of(x->op->group), NULL, STREAM_MIN_ID, STREAM_MAX_ID, false);
   while (rc == DW_OK && x->count < x->op->limit && (rc = stream_next_pending(&cursor, &pending)) == DW_OK) {
