@@ -127,8 +127,7 @@ def as_fields(options: dict[str, Any], flags: dict[str, str] = ENGINE_FLAGS) -> 
     fields: dict[str, Any] = {}
     for name, value in options.items():
         field = names.get(name, name)
-        if value is not None:
-            _set(fields, field, _field_value(field, value))
+        _set(fields, field, _field_value(field, value))
     return fields
 
 
@@ -138,7 +137,7 @@ def take_struct(options: dict[str, Any], name: str, flags: dict[str, str]) -> An
     parts = {flag: options.pop(flag) for flag in flags.values() if flag in options}
     if name in flags.values() and not isinstance(whole, dict):
         parts[name], whole = whole, None
-    fields = as_fields(parts, flags)
+    fields = as_fields({flag: value for flag, value in parts.items() if value is not None}, flags)
     if not isinstance(whole, dict):
         if whole is not None and fields:
             raise TypeError(f"the option {name} is given twice, in different spellings")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ctypes
 import itertools
 import math
+import operator
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar, overload
@@ -26,8 +27,13 @@ Name = TypeVar("Name", bound=Data)  # the type of a mapping's keys is invariant
 @dataclass(frozen=True)
 class StreamEntry:
     id: StreamId
-    fields: dict[bytes, bytes]
+    pairs: list[tuple[bytes, bytes]]  # the fields in order; a Redis client can repeat a name
     deliveries: int = 0  # how often the consumer group has delivered the entry, including this time
+
+    @property
+    def fields(self) -> dict[bytes, bytes]:
+        """The last value of each name in `pairs`."""
+        return dict(self.pairs)
 
 
 class Element(NamedTuple):
@@ -67,6 +73,12 @@ def _or_all(count: int | None) -> int:
     return constants.ALL if count is None else count
 
 
+def _slice(start: int | None, stop: int | None) -> dict[str, Any]:
+    """Returns the members of a dw_operation for a slice, whose indexes may be None or exceed 64 bits."""
+    first, end = (max(-constants.ALL, min(operator.index(index), constants.ALL)) for index in (0 if start is None else start, _or_all(stop)))
+    return {"start": first if end else constants.ALL, "stop": end}  # a trim refuses a range from 0 to 0
+
+
 def _each(member: str, values: Iterable[Any]) -> list[dict[str, Any]]:
     return [{member: value} for value in to_list(values)]
 
@@ -81,7 +93,7 @@ def _scored(result: Result) -> list[tuple[bytes, float]]:
 
 def _entries(result: Result) -> list[StreamEntry]:
     groups = itertools.groupby(result.elements, lambda e: (e.id, e.deliveries))
-    return [StreamEntry(id, {e.name: e.value for e in fields}, deliveries) for (id, deliveries), fields in groups]
+    return [StreamEntry(id, [(e.name, e.value) for e in fields], deliveries) for (id, deliveries), fields in groups]
 
 
 class Queries:
@@ -102,18 +114,18 @@ class Queries:
         found = self._query(how, constants.OP_HASH_GET, key, elements=[{"name": name}]).elements
         return found[0].value if found else None
 
-    def hash_items(self, key: Data, start: int = 0, stop: int | None = None, **how: ReadOption) -> dict[bytes, bytes]:
+    def hash_items(self, key: Data, start: int | None = 0, stop: int | None = None, **how: ReadOption) -> dict[bytes, bytes]:
         """Returns a hash. To read a large one in parts, give the indexes of a slice, and use a snapshot."""
-        return {e.name: e.value for e in self._query(how, constants.OP_HASH_RANGE, key, start=start, stop=_or_all(stop)).elements}
+        return {e.name: e.value for e in self._query(how, constants.OP_HASH_RANGE, key, **_slice(start, stop)).elements}
 
     def set_contains(self, key: Data, member: Data, **how: ReadOption) -> bool:
         return bool(self._query(how, constants.OP_SET_FIND, key, elements=[{"name": member}]).elements)
 
-    def set_members(self, key: Data, start: int = 0, stop: int | None = None, **how: ReadOption) -> set[bytes]:
-        return {e.name for e in self._query(how, constants.OP_SET_RANGE, key, start=start, stop=_or_all(stop)).elements}
+    def set_members(self, key: Data, start: int | None = 0, stop: int | None = None, **how: ReadOption) -> set[bytes]:
+        return {e.name for e in self._query(how, constants.OP_SET_RANGE, key, **_slice(start, stop)).elements}
 
-    def list_range(self, key: Data, start: int = 0, stop: int | None = None, **how: ReadOption) -> list[bytes]:
-        return [e.value for e in self._query(how, constants.OP_LIST_RANGE, key, start=start, stop=_or_all(stop)).elements]
+    def list_range(self, key: Data, start: int | None = 0, stop: int | None = None, **how: ReadOption) -> list[bytes]:
+        return [e.value for e in self._query(how, constants.OP_LIST_RANGE, key, **_slice(start, stop)).elements]
 
     def zset_score(self, key: Data, member: Data, **how: ReadOption) -> float | None:
         found = self._query(how, constants.OP_ZSET_GET, key, elements=[{"name": member}]).elements
@@ -122,7 +134,7 @@ class Queries:
     def zset_range(
         self,
         key: Data,
-        start: int = 0,
+        start: int | None = 0,
         stop: int | None = None,
         *,
         least: float = -math.inf,
@@ -132,7 +144,7 @@ class Queries:
     ) -> list[tuple[bytes, float]]:
         """Returns (member, score) in order, for a slice of the members whose scores are from `least` to `most`."""
         kind = constants.OP_ZSET_RANGE_BY_SCORE
-        return _scored(self._query(how, kind, key, start=start, stop=_or_all(stop), min=least, max=most, reverse=reverse))
+        return _scored(self._query(how, kind, key, min=least, max=most, reverse=reverse, **_slice(start, stop)))
 
     def stream_range(
         self, key: Data, after: StreamId | None = None, limit: int | None = None, *, reverse: bool = False, **how: ReadOption
@@ -190,7 +202,7 @@ class Operations(Queries):
 
     def list_trim(self, key: Data, start: int, stop: int | None = None, token: Data | None = None, **how: WriteOption) -> int:
         """Keeps only a slice of the list."""
-        return self._operate(how, token, constants.OP_LIST_TRIM, key, start=start, stop=_or_all(stop)).number
+        return self._operate(how, token, constants.OP_LIST_TRIM, key, **_slice(start, stop)).number
 
     # ---- sorted sets
 
@@ -218,7 +230,7 @@ class Operations(Queries):
 
     def stream_trim(self, key: Data, limit: int, token: Data | None = None, **how: WriteOption) -> int:
         """Keeps only the newest `limit` entries."""
-        return self._operate(how, token, constants.OP_STREAM_TRIM, key, limit=limit).number
+        return self._operate(how, token, constants.OP_STREAM_TRIM, key, limit=limit, start=0 if limit else constants.ALL).number
 
     def group_create(self, key: Data, group: Data, after: StreamId | None = None, **how: WriteOption) -> bool:
         """Creates a consumer group, and the stream if needed. Returns False if the group exists already."""

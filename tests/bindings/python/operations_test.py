@@ -141,6 +141,11 @@ class OtherClients(Served):
             changes = (change.operation for change in iter(lambda: feed.next(WAIT_MS), None) if change.kind == d.CHANGE_COLLECTION)
             self.assertEqual([next(changes) for _ in expected], expected)
 
+    def test_a_stream_entry_keeps_repeated_fields(self):
+        self.redis("XADD", "x", "*", "a", "1", "a", "2")
+        (entry,) = self.db.stream_range("x")
+        self.assertEqual((entry.pairs, entry.fields), ([(b"a", b"1"), (b"a", b"2")], {b"a": b"2"}))
+
     def test_strings_keep_their_value_when_their_ttl_changes(self):
         db, long = self.db, os.urandom(100000)
         self.assertFalse(db.expire_after("missing", 1) or db.persist("missing"))
@@ -180,13 +185,55 @@ class Transactions(Case):
 
     def test_a_key_that_expires_before_the_commit_is_a_conflict(self):
         db = self.open()
-        transaction = db.transaction()
-        expiring = d.Batch()  # the transaction does not know this expiry time, so it sees the key until its commit
-        expiring.put_until("k", "v", 1)
-        transaction.include(expiring)
-        self.assertTrue(transaction.persist("k"))
+        for life_ms in 50, 500, 5000:  # a busy machine may need longer to reach persist
+            transaction, expiring, deadline = db.transaction(), d.Batch(), db.now_ms() + life_ms
+            expiring.put_until("k", "v", deadline)
+            transaction.include(expiring)
+            if transaction.persist("k"):
+                break
+        await_("the expiry time", lambda: db.now_ms() > deadline)
         self.assertRaises(d.Conflict, transaction.commit)
         self.assertNotIn("k", db)
+
+    def test_operations_see_increments_and_expired_puts_as_separate_commits_do(self):
+        db, rng = self.open(durability=d.OS), random.Random(3)
+        writes = [("add",), ("put_until", "7", 5), ("put_until", "8", db.now_ms() + HOUR_MS), ("put_for", "9", HOUR_MS), ("__delitem__",)]
+        operations = [("expire_after", HOUR_MS), ("persist",), ("expire_at", 1)]
+
+        def run(key, steps, target, write):
+            results = []
+            for name, *arguments in steps:
+                batch = d.Batch()
+                if (name, *arguments) in operations:
+                    results.append(getattr(target, name)(key, *arguments))
+                else:
+                    getattr(batch, name)(key, *arguments)
+                    write(batch)
+            return results
+
+        for n in range(200):
+            steps = rng.choices(writes + operations, k=rng.randint(2, 6))
+            with db.transaction() as transaction:
+                results = run(f"a{n}", steps, transaction, transaction.include)
+            self.assertEqual(results, run(f"b{n}", steps, db, db.write), steps)
+            ours, theirs = (key in db and (db[key], bool(db.deadline(key))) for key in (f"a{n}", f"b{n}"))
+            self.assertEqual(ours, theirs, steps)
+
+    def test_a_transaction_that_takes_elements_cannot_have_a_token(self):
+        db = self.open()
+        db.transact(lambda t: (t.list_push("l", ["a"]), t.zset_add("z", {"m": 1}), t.group_create("x", "g"), t.stream_add("x", {"a": "1"})))
+        before = db.status().written_lsn
+        for name, *arguments in ("list_pop", "l"), ("zset_pop", "z"), ("group_read", "x", "g", "c"), ("group_claim", "x", "g", "c", 0):
+            transaction = db.transaction()
+            transaction.set_add("s", ["a"])
+            getattr(transaction, name)(*arguments)
+            transaction.include(d.Batch(d.make_token()))
+            self.assertRaisesRegex(d.Invalid, "token", transaction.commit)
+        self.assertEqual(db.status().written_lsn, before)
+        token = d.make_token()
+        for _ in range(2):
+            db.transact(lambda t: (t.include(d.Batch(token)), t.list_push("l", ["b"])))
+        self.assertEqual(db.list_range("l"), [b"a", b"b"])
 
     def test_puts_deletes_counters_and_operations_keep_their_order(self):
         db, counter = self.open(), d.Batch()
@@ -268,13 +315,29 @@ class Alone(Case):
         results = [(db.list_push("l", ["a", "b"], push), db.stream_add("x", {"a": "1"}, add)) for _ in range(2)]
         self.assertEqual((results[0], db.length("l", d.TYPE_LIST), db.length("x", d.TYPE_STREAM)), (results[1], 2, 1))
 
+    def test_snapshots_take_any_slice_and_any_name(self):
+        db, fields = self.open(), {b"a": b"1", b"b": b"2"}
+        db.hash_put("h", fields)
+        db.set_add("s", fields)
+        with db.snapshot() as snapshot:
+            for start, stop in (None, 1), (None, None), (0, 2**70), (-(2**70), -1), (2**70, None), (0, 0):
+                self.assertEqual(list(snapshot.hash_items("h", start, stop)), list(snapshot.hash_items("h"))[start:stop])
+                self.assertEqual(len(snapshot.set_members("s", start, stop)), len("ab"[start:stop]))
+            self.assertIsNone(snapshot.hash_get("h", bytes(2 << 20)))
+
+    def test_an_explicit_trim_can_remove_everything(self):
+        db = self.open()
+        db.list_push("l", ["a"])
+        db.stream_add("x", {"a": "1"})
+        self.assertEqual((db.list_trim("l", 0, 0), db.stream_trim("x", 0)), (1, 1))
+
     def test_only_idle_entries_are_claimed(self):
         db = self.open()
         db.group_create("x", "g")
         job = db.stream_add("x", {"a": "1"})
-        self.assertEqual(db.group_read("x", "g", "one"), [d.StreamEntry(job, {b"a": b"1"}, 1)])
+        self.assertEqual(db.group_read("x", "g", "one"), [d.StreamEntry(job, [(b"a", b"1")], 1)])
         self.assertEqual(db.group_claim("x", "g", "two", HOUR_MS), [])
-        self.assertEqual(db.group_claim("x", "g", "two", 0), [d.StreamEntry(job, {b"a": b"1"}, 2)])
+        self.assertEqual(db.group_claim("x", "g", "two", 0), [d.StreamEntry(job, [(b"a", b"1")], 2)])
 
     def test_invalid_operations_write_nothing(self):
         db = self.open()

@@ -24,6 +24,7 @@ d.Engine("a", ack_timeout_sm=1)  # wrong
 d.Engine("a", acks="two")  # wrong
 d.Engine("a", on_role_change=lambda event: event.no_such_field)  # wrong
 d.Server("b", mode=d.STRONG)  # wrong
+d.Server(from_env=True, wait_for_peers=True)
 d.Server("b", resp=1.5)  # wrong
 db.options_change(mode=db.status().mode, retain="2d")
 db.options_change(region="east")  # wrong
@@ -115,6 +116,11 @@ class Spellings(Case):
         self.assertEqual(set(fields) - keywords, {"stay_follower", "may_follow", "may_follow_arg", "log_arg", "on_role_change_arg", "master_key"})
         for flag, field in re.findall(r'^  (?:LIVE|FIXED)\((?=.*?(?:true|false), "([a-z-]+)")(\w+)', Path(SOURCE, "engine/settings/option_table.h").read_text(), re.M):
             self.assertEqual(_options.ENGINE_FLAGS.get(field, field), flag.replace("-", "_"))
+
+    def test_none_hides_no_mistake(self):
+        for options in {"bogus": None}, {"mode": None}, {"coordinator": {"bogus": None}}:
+            self.assertRaises(TypeError, self.open, **options)
+        self.assertRaises(TypeError, self.open(listen=None, coordinator=None, master_key=None).options_change, mode=None)
 
     def test_mistakes_are_refused(self):
         for open_node in self.open, self.server:
