@@ -42,6 +42,7 @@ def users(site, page):
     shop = "REDISCLI_AUTH=sesame redis-cli -h db1 -p 6400 --user shop"
     says(site.do(f"{shop} SORT shop:list"), "NOPERM")
     says(site.do(f"{shop} KEYS '*'"), "price:tea")
+    says(page.run("Allowing single commands", {"redis-cli": "REDISCLI_AUTH=sesame redis-cli --user root"}), "no permissions")
 
 
 def encryption(site, page):

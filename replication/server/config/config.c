@@ -50,7 +50,7 @@ struct loading {
   enum daemon_kind kind;
   struct buf *errors, *warnings;
   bool failed, no_memory;
-  bool unread; /* the file, or its end: what is missing may stand there */
+  bool unread;                  /* the file, or its end: what is missing may stand there */
   unsigned long memory_percent; /* 0 unless --memory is a percentage */
   struct given given[OPTIONS_MAX];
   const char *flag_value[OPTIONS_MAX];
@@ -390,11 +390,8 @@ static const char *variable_name(const char *entry, char name[VARIABLE_BYTES]) {
 
 /* Kubernetes sets the variables of these patterns for each service. */
 static bool has_other_purpose(const struct loading *l, const char *entry) {
-  static const char *const patterns[] = {"*_SERVICE_HOST=*",
-                                         "*_SERVICE_PORT[=_]*",
-                                         "*_PORT=*p://*",
-                                         "*_PORT_[0-9]*P[=_]*",
-                                         (COORD_PASSWORD_VARIABLE "=*")};
+  static const char *const patterns[] = {"*_SERVICE_HOST=*", "*_SERVICE_PORT[=_]*", "*_PORT=*p://*",
+                                         "*_PORT_[0-9]*P[=_]*", (COORD_PASSWORD_VARIABLE "=*")};
   for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
     if (fnmatch(patterns[i], entry, 0) == 0) return true;
   return l->kind == DAEMON_ROUTER && fnmatch("DABBAWAL_PASSWORD=*", entry, 0) == 0;

@@ -16,8 +16,8 @@ struct rule {
 };
 
 const char *rule_category_name(size_t category) {
-  static const char *const names[] = {"dangerous", "hash",   "list",     "set", "sortedset",
-                                      "stream",    "bitmap", "blocking", "geo", "hyperloglog"};
+  static const char *const names[] = {"dangerous", "hash",     "list", "set",         "sortedset", "stream",
+                                      "bitmap",    "blocking", "geo",  "hyperloglog", "scripting"};
   return category < sizeof names / sizeof *names ? names[category] : NULL;
 }
 
@@ -215,6 +215,10 @@ static int allow(struct user_record *u, const struct acl_catalog *all, const str
   /* In Redis, +@read +@hash also grants HSET. Accepting it here would silently grant less. */
   const bool grants_less = is_category && m.lacks_permission && !names_category(r, rule_category_name(IN_DANGEROUS));
   if ((m.permitted || m.denied) && !grants_less) return rewrite(u, all, r, NULL, NULL);
+  if (names_category(r, rule_category_name(IN_SCRIPTING))) {
+    const int rc = rewrite(u, all, r, NULL, NULL);
+    return rc ? rc : grant(u, all, r);
+  }
   if (is_category)
     return dw_fail(DW_INVALID, "A rule for this category can only allow a command that was denied. Grant its "
                                "permissions first, or allow single commands (see ACL CAT)");

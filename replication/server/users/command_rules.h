@@ -22,7 +22,8 @@ enum rule_category {
   IN_BITMAP,
   IN_BLOCKING,
   IN_GEO,
-  IN_HYPERLOGLOG
+  IN_HYPERLOGLOG,
+  IN_SCRIPTING /* the only one that rules can also grant */
 };
 const char *rule_category_name(size_t category); /* NULL after the last one */
 

@@ -15,7 +15,7 @@ import uuid
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Etcd, Router, attempt, await_failover_ready, await_settled, dabbawal, start_cluster
 from processes import HOST, await_, eventually
-from scenes import PASSWORD, add_user, play, says
+from scenes import PASSWORD, add_user, has_lua, play, says
 
 
 def token():
@@ -102,6 +102,12 @@ def a_grant_follows_later_rules(node):
     root.call("ACL", "SETUSER", "app", "-@dangerous", "+flushall", "+flushall", "+@read", "-@sortedset")
     for command in "FLUSHALL", "GEOPOS k m":
         says(root.call("ACL", "DRYRUN", "app", *command.split()), "no permissions")
+    if has_lua():
+        app = user(node, "app", "~x* -eval +@scripting +set")
+        assert app.call("EVAL", "return redis.call('SET', 'x', 1)", 0) == "OK"
+        says(app.ask("EVAL", "return redis.call('GET', 'x')", 0), "can't run this command")
+        root.call("ACL", "SETUSER", "app", "-@scripting")
+        says(app.ask("EVAL", "return 1", 0), "NOPERM")
     says(root.ask("ACL", "SETUSER", "app", "reset", "+dw.feed"), "cannot be allowed by itself")
     says(root.ask("ACL", "SETUSER", "app", "+=get"), "Unknown command")
     names = root.call("ACL", "CAT", "read") + root.call("ACL", "CAT", "write")

@@ -36,6 +36,7 @@ static unsigned categories_of(const struct cmd_spec *spec, unsigned asks) {
       [IN_BITMAP] = {"bitmap", ""},
       [IN_GEO] = {"geo", ""},
       [IN_HYPERLOGLOG] = {"hyperloglog", ""},
+      [IN_SCRIPTING] = {"scripting", ""},
       [IN_BLOCKING] = {"", " blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop xread xreadgroup "}};
   const bool flushes = asks & EVERY_KEY && asks & PERM_WRITE;
   unsigned categories = asks & (PERM_ADMIN | PERM_MONITOR) || flushes ? 1u << IN_DANGEROUS : 0;
