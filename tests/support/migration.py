@@ -129,9 +129,13 @@ def random_command(rng, field_ttls, short_ttls):
 
 
 class Load(contextlib.AbstractContextManager):
-    """Writes random commands to a server until the block ends. Each round also increments `rounds` and appends its number to `log`."""
+    """Writes random commands to a server until the block ends. Each round also increments `rounds` and appends its number to `log`.
 
-    def __init__(self, server, seed, field_ttls=False, short_ttls=True):
+    The load runs at most `lead` rounds beyond those that were awaited, so that a slow node can catch up.
+    """
+
+    def __init__(self, server, seed, field_ttls=False, short_ttls=True, lead=1000):
+        self.lead, self.limit, self.changed = lead, lead, threading.Condition()
         self.server, self.rng, self.options = server, random.Random(seed), (field_ttls, short_ttls)
         self.rounds, self.stops, self.thread = 0, False, threading.Thread(target=self.run)
 
@@ -140,12 +144,19 @@ class Load(contextlib.AbstractContextManager):
         return self
 
     def __exit__(self, *_):
-        self.stops = True
+        with self.changed:
+            self.stops = True
+            self.changed.notify()
         self.thread.join()
+
+    def goes_on(self):
+        with self.changed:
+            self.changed.wait_for(lambda: self.stops or self.rounds < self.limit)
+        return not self.stops
 
     def run(self):
         with self.server.connect() as client:
-            while not self.stops:
+            while self.goes_on():
                 commands = [random_command(self.rng, *self.options) for _ in range(30)]
                 commands[10:20] = ["MULTI", *(c for c in commands[10:20] if c[0] != "FUNCTION"), "EXEC"]
                 commands = [("SELECT", self.rng.choice([0, 0, 3])), *commands, "SELECT 0", "MULTI", "INCR rounds", ("RPUSH", "log", self.rounds), "EXEC"]
@@ -155,6 +166,9 @@ class Load(contextlib.AbstractContextManager):
                 self.rounds += 1
 
     def await_rounds(self, count):
-        goal = self.rounds + count
+        with self.changed:
+            goal = self.rounds + count
+            self.limit = goal + self.lead
+            self.changed.notify()
         await_("the load to go on", lambda: self.rounds >= goal or not self.thread.is_alive())
         assert self.thread.is_alive(), "the load has failed"
