@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import shutil
 import threading
 
 from beside_redis import Redis, peer_path
@@ -131,11 +132,12 @@ def random_command(rng, field_ttls, short_ttls):
 class Load(contextlib.AbstractContextManager):
     """Writes random commands to a server until the block ends. Each round also increments `rounds` and appends its number to `log`.
 
-    The load runs at most `lead` rounds beyond those that were awaited, so that a slow node can catch up.
+    The load runs at most `lead` rounds beyond those that were awaited, so that a sanitized node can catch up.
     """
 
-    def __init__(self, server, seed, field_ttls=False, short_ttls=True, lead=1000):
-        self.lead, self.limit, self.changed = lead, lead, threading.Condition()
+    def __init__(self, server, seed, field_ttls=False, short_ttls=True):
+        self.lead = self.limit = 20 if os.path.dirname(shutil.which("dabbawal")).endswith("san") else 1000
+        self.changed = threading.Condition()
         self.server, self.rng, self.options = server, random.Random(seed), (field_ttls, short_ttls)
         self.rounds, self.stops, self.thread = 0, False, threading.Thread(target=self.run)
 

@@ -36,7 +36,7 @@ def migrate_under_load(processes, peer):
     start_cluster(nodes, FAST)
     nodes[0].await_followers(2)
     loader = Command(processes, "loader", "load", ",".join(node.address for node in nodes), redis.url, "--follow")
-    with Load(redis, SEED, field_ttls=peer != "redis7", lead=1000 if BUILD.endswith("release") else 20) as load:
+    with Load(redis, SEED, field_ttls=peer != "redis7") as load:
         load.await_rounds(100)
         loader.start().await_output("caught up")
         for _ in range(2):
