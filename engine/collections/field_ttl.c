@@ -6,7 +6,7 @@
 #include "engine/collections/encoding.h"
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
-#include "engine/collections/tree.h"
+#include "engine/collections/tree/tree.h"
 #include "engine/conditional/long_write.h"
 #include "engine/conditional/long_write_engine.h"
 

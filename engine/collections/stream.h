@@ -6,7 +6,7 @@
 #ifndef DW_ENGINE_COLLECTIONS_STREAM_H
 #define DW_ENGINE_COLLECTIONS_STREAM_H
 
-#include "engine/collections/tree.h"
+#include "engine/collections/tree/tree.h"
 
 #define STREAM_NAME_BYTES 500u  /* the longest name of a group or a consumer */
 #define STREAM_NEVER UINT64_MAX /* in place of a time */

@@ -4,7 +4,7 @@
 #define DW_ENGINE_COLLECTIONS_ZSET_H
 
 #include "engine/collections/map.h"
-#include "engine/collections/tree.h"
+#include "engine/collections/tree/tree.h"
 
 #define ZSET_SCORE_BYTES 8u
 void zset_score_put(double score, uint8_t out[ZSET_SCORE_BYTES]);

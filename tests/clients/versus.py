@@ -55,12 +55,22 @@ def exchange(ports, key):
             assert reply == b"+OK\r\n", (reply, dump)
 
 
+def without_nesting(commands, in_transaction, who):
+    """Drops MULTI and WATCH inside a transaction. They fail it in Valkey, but not in Redis or dabbawal."""
+    for command in commands:
+        name = command[0].upper()
+        if not in_transaction[who] or name not in (b"MULTI", b"WATCH"):
+            yield command
+        if name == b"EXEC" or (name in (b"MULTI", b"DISCARD") and len(command) == 1):
+            in_transaction[who] = name == b"MULTI"
+
+
 def run(seed, ports, scripts):
     """Returns how many commands both have answered in the same way. Ends the program if they have not."""
     generator = Generator(seed, scripts, options.types, options.peer)
     protocol, sent = generator.r.choice([2, 3]), []
     both = [[connect(port, protocol) for _ in range(2)] for port in ports]
-    queued, earlier = [[], []], []
+    queued, earlier, in_transaction = [[], []], [], [False, False]
     for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
         if who == EXCHANGE:
             sent.append(("(exchanged with DUMP and RESTORE)", commands))
@@ -72,6 +82,8 @@ def run(seed, ports, scripts):
             for port in ports:
                 run_out(port, commands)
             continue
+        if options.peer == "valkey":
+            commands = list(without_nesting(commands, in_transaction, who))
         for server in both:
             server[who].send(*commands)
         for command in commands:

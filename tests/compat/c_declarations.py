@@ -12,6 +12,8 @@ import tempfile
 # The library is told the size of these structs, so they may grow at their end.
 SIZED = {"dw_options", "dw_status", "dw_backup_options", "dw_backup_result", "dw_restore_options", "dw_restore_result", "dw_coordinator",
          "dw_server_options"}
+# Only the library creates this struct, and its header has always said that it may grow.
+SIZED.add("dw_change")
 NOT_FIXED = re.compile(r"DW_VERSION")
 
 
@@ -52,6 +54,8 @@ def check(include, lines):
         if kind == "function":  # a second declaration must agree with the header's
             function = re.search(r"(dw_\w+) \((?!\*)", line)[1]
             code.append(f"#undef {function}\n_Static_assert(sizeof &{function}, \"\");\n{line.removeprefix('function ')};")
+            continue
+        if kind == "size" and name in SIZED:
             continue
         if kind == "constant":
             condition = f"(long long)({name}) == {numbers[0]}"

@@ -3,6 +3,7 @@
 
 /* @rows migration */
 const struct field_spec migration_fields[] = {
+    /* @status migration.running (boolean): True from the start of a load from a Redis server until its cutover. */
     {FIELD(struct migration_status, running), METRIC_GAUGE, "migrating",
      "1 from the start of a load from a Redis server until its cutover. The cluster refuses other writes meanwhile."},
     {0}};

@@ -211,18 +211,18 @@ static bool undoes_denial(const struct user_record *u, const struct rule *wanted
 }
 
 static int allow(struct user_record *u, const struct acl_catalog *all, const struct rule *r, struct matched m) {
-  const bool is_category = r->name[0] == '@';
-  /* In Redis, +@read +@hash also grants HSET. Accepting it here would silently grant less. */
-  const bool grants_less = is_category && m.lacks_permission && !names_category(r, rule_category_name(IN_DANGEROUS));
-  if ((m.permitted || m.denied) && !grants_less) return rewrite(u, all, r, NULL, NULL);
   if (names_category(r, rule_category_name(IN_SCRIPTING))) {
     const int rc = rewrite(u, all, r, NULL, NULL);
     return rc ? rc : grant(u, all, r);
   }
+  const bool is_category = r->name[0] == '@';
+  /* In Redis, +@read +@hash also grants HSET. Accepting it here would silently grant less. */
+  const bool grants_less = is_category && m.lacks_permission && !names_category(r, rule_category_name(IN_DANGEROUS));
+  if ((m.permitted || m.denied) && !grants_less) return rewrite(u, all, r, NULL, NULL);
   if (is_category)
     return dw_fail(DW_INVALID, "A rule for this category can only allow a command that was denied. Grant its "
                                "permissions first, or allow single commands (see ACL CAT)");
-  if (undoes_denial(u, r)) return DW_OK; /* repeating a rule must not give more than the rule gave at first */
+  if (undoes_denial(u, r)) return DW_OK; /* `-@dangerous +flushall +flushall` must not become a grant */
   /* Their handlers check permissions again, and some keep doing so after the command has ended. */
   if (strncmp(r->name, "dw.", 3) == 0)
     return dw_fail(DW_INVALID, "A DW command cannot be allowed by itself. Grant its permission (see ACL CAT)");

@@ -75,7 +75,7 @@ def command(g):
     count = r.choice([[], [r.choice(COUNTS)], [r.choice(COUNTS)], [r.choice(COUNTS), r.choice([b"WITHVALUES", b"withscores"])],
                       [r.choice(COUNTS), b"WITHSCORES" if scan == b"ZSCAN" else b"withvalues", *r.choice([[], [], [], [b"x"]])]])
     options = r.choice([[], [b"MATCH", r.choice([b"*", b"m1*", b"m?", b"[^m]*", b"y*a", b""])], [b"match", b"m[0-3]"], [b"MATCH"],
-                        [b"COUNT", r.choice([b"0", b"-1", b"x"])], [b"TYPE", b"set"], [b"NOVALUES"]])
+                        [b"COUNT", r.choice([b"0", b"-1", b"x"])], [b"TYPE", b"set"], [b"NOSUCH"]])
     scan_copy = [b"SSCAN", COPY, b"0", *WHOLE_COLLECTION]
     return r.choice([
         *2 * [[[scan, k, b"0", *WHOLE_COLLECTION], [pick, k, *count]]],

@@ -103,7 +103,7 @@ def a_grant_follows_later_rules(node):
     for command in "FLUSHALL", "GEOPOS k m":
         says(root.call("ACL", "DRYRUN", "app", *command.split()), "no permissions")
     if has_lua():
-        app = user(node, "app", "~x* -eval +@scripting +set")
+        app = user(node, "app", "~x* -@scripting +@scripting +set")
         assert app.call("EVAL", "return redis.call('SET', 'x', 1)", 0) == "OK"
         says(app.ask("EVAL", "return redis.call('GET', 'x')", 0), "can't run this command")
         root.call("ACL", "SETUSER", "app", "-@scripting")

@@ -1,10 +1,8 @@
 /* PFADD, PFCOUNT and PFMERGE. */
 #include "engine/collections/encoding.h"
-#include "engine/conditional/write_trigger.h"
-#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/collection_commands/collection_context.h"
 #include "replication/server/resp/data_commands/hyperloglog.h"
-#include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/exec/command_context.h"
 
 /* A key's value. A missing key counts as an empty HyperLogLog. */
 struct sketch {
@@ -98,12 +96,6 @@ static int pfmerge(struct key_command *e, const struct cmd *cmd) {
 
 /* PFCOUNT is a read, so that followers can serve it. It caches its result only in a transaction that writes anyway.
  * Replaying Redis's replication stream in such transactions therefore gives the bytes that Redis has. */
-static bool may_cache_count(const struct key_command *e, struct slice key) {
-  if (!e->job || !e->job->has_writes || e->script) return false;
-  if (e->log && write_view_has_trigger(e->log, key.data, key.n)) return false;
-  return !e->job->user || user_may_key(user_is(e->job->user), PERM_WRITE, key.data, key.n);
-}
-
 static int cache_count(struct key_command *e, struct slice key, const struct sketch *old, uint64_t count) {
   struct buf string = {0};
   int rc = e->log ? DW_OK : check_unlinked(e, key); /* moves the job to log order if any key may be linked */
@@ -123,7 +115,7 @@ static int count_one_key(struct key_command *e, struct slice key) {
     struct hll_registers registers = {0};
     hll_unite(&registers, s.string);
     count = hll_estimate(&registers);
-    if (may_cache_count(e, key)) rc = cache_count(e, key, &s, count);
+    if (key_read_may_write(e, key)) rc = cache_count(e, key, &s, count);
   }
   return rc ? rc : resp_int(e->reply, (long long)count);
 }

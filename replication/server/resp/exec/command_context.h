@@ -79,6 +79,9 @@ int key_put_modified(struct key_command *, const uint8_t *key, size_t klen, cons
                      uint64_t deadline_ms);
 /* Refuses an increment that the merge rule of a linked key would lose. key_put_incremented includes this check. */
 int key_check_increment(struct key_command *, const uint8_t *key, size_t klen, bool is_fraction);
+/* Returns true if a read command may also write the key: it is not linked, the user may write it, and the command is in
+ * a transaction that writes anyway. */
+bool key_read_may_write(const struct key_command *, struct slice key);
 /* Like key_put_modified with an unchanged expiry time. The log records that the value is the old one plus `by`. */
 int key_put_incremented(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                         int64_t by);

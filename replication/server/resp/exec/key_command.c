@@ -7,6 +7,7 @@
 #include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/long_write.h"
+#include "engine/conditional/write_trigger.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/format/features.h"
@@ -254,6 +255,12 @@ static int leave_point_if_linked(struct key_command *e) {
 /* At a point, an increment would be logged as a plain put, which overwrites the steps of other clusters. */
 int key_check_increment(struct key_command *e, const uint8_t *key, size_t klen, bool is_fraction) {
   return e->log ? write_view_check_increment(e->log, key, klen, is_fraction) : leave_point_if_linked(e);
+}
+
+bool key_read_may_write(const struct key_command *e, struct slice key) {
+  if (!e->job || !e->job->has_writes || e->script) return false;
+  if (e->log && write_view_has_trigger(e->log, key.data, key.n)) return false;
+  return !e->job->user || user_may_key(user_is(e->job->user), PERM_WRITE, key.data, key.n);
 }
 
 int key_expire_now(struct key_command *e, const uint8_t *key, size_t klen, uint64_t deadline_ms) {

@@ -10,7 +10,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
-#include "engine/collections/tree.h"
+#include "engine/collections/tree/tree.h"
 
 #define NUMBER_BYTES 6u
 #define ROOT 0

@@ -1,5 +1,5 @@
 /* See tree.h. tree_page.h has the stored form. */
-#include "engine/collections/tree_page.h"
+#include "engine/collections/tree/tree_page.h"
 #include "engine/store/store.h"
 
 /* Each change logs a whole leaf. Inner pages change rarely, so they can be larger. */

@@ -9,7 +9,7 @@
  * Older releases ignore the counts and do not update them. They do clear a flag in the metadata, which makes this
  * release begin a new generation (collection.c). Counts of another generation are unknown, and writes fill them in. */
 #include "engine/collections/field_ttl.h"
-#include "engine/collections/tree_page.h"
+#include "engine/collections/tree/tree_page.h"
 
 static uint64_t key_count(const struct collection *c) {
   return c->type == VALUE_HASH ? field_ttl_count(c) : c->count;
