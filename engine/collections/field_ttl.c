@@ -89,20 +89,30 @@ static int erase_between(struct collection *c, uint64_t from_ms, uint64_t end_ms
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
+/* The erasure is saved at once, so that later commands neither repeat it nor count it as their own change. */
+static int drop_before(struct collection *c, uint64_t end_ms) {
+  uint64_t removed = 0;
+  if (!c->keyspace.out) {
+    c->count += c->expired;
+    c->read_ms = end_ms;
+    return count_expired(c);
+  }
+  c->stays_in_place = true;
+  int rc = erase_between(c, c->read_ms, end_ms, UINT64_MAX, UINT64_MAX, &removed);
+  if (rc == DW_OK) rc = collection_save(c, DID_HEXPIRED);
+  c->stays_in_place = false;
+  return rc ? rc : find_time(c, end_ms, false, &c->next_expiry_ms);
+}
+
 /* A long write treats fields as it treats keys (long_write.h): those that expire before it ends are missing, but time
  * stands still for those that it sets itself. So the first kind is erased, and all others are read at the write's time.
  */
 static int prepare_long_write(struct collection *c) {
   const uint64_t end_ms = long_write_expiry_ms(c->keyspace.log);
-  uint64_t last_hidden_ms = 0, removed = 0;
+  uint64_t last_hidden_ms = 0;
   int rc = DW_OK;
   if (deadline_passed(c->state[STATE_FIRST_EXPIRY], end_ms)) rc = find_time(c, end_ms, true, &last_hidden_ms);
-  if (rc == DW_OK && deadline_passed(c->next_expiry_ms, end_ms)) {
-    c->stays_in_place = true;
-    rc = erase_between(c, c->read_ms, end_ms, UINT64_MAX, UINT64_MAX, &removed);
-    c->stays_in_place = false;
-    if (rc == DW_OK) rc = find_time(c, end_ms, false, &c->next_expiry_ms);
-  }
+  if (rc == DW_OK && deadline_passed(c->next_expiry_ms, end_ms)) rc = drop_before(c, end_ms);
   long_write_note_deadline(c->keyspace.log, last_hidden_ms);
   long_write_note_deadline(c->keyspace.log, c->next_expiry_ms);
   return rc;

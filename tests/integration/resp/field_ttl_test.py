@@ -204,6 +204,14 @@ def time_stands_still_for_the_fields_of_a_long_script(node):
         await_("both fields to expire", lambda others=others: node.call("HLEN", "h") == others == len(node.call("HKEYS", "h")))
 
 
+def a_long_transaction_removes_expiring_fields_once(node):
+    """If each read removed them again, every attempt would take longer than the last, and the transaction would never end."""
+    client = node.start(FAST).connect()
+    now_ms = int(client.call("TIME")[0]) * 1000
+    client.pipeline(["RESTORE", "h", 0, hash_payload({f: now_ms + 10 * i for i, f in enumerate(names(12000))})], "HSET h keep v")
+    assert client.pipeline("MULTI", *["HGET h keep"] * 20000, "SET x 1", "EXEC")[-1] == ["v"] * 20000 + ["OK"]
+
+
 def a_restore_skips_a_hash_whose_fields_have_expired(node, other):
     node.start(FAST).call(*"HSETEX h PX 200 FIELDS 1 f old".split())
     node.kill()
@@ -377,7 +385,7 @@ def eviction_prefers_a_hash_whose_fields_all_expire(node):
     assert len(client.call("KEYS", "keep*")) == 500
 
 
-play(eviction_prefers_a_hash_whose_fields_all_expire, replies_equal_valkeys,
+play(eviction_prefers_a_hash_whose_fields_all_expire, a_long_transaction_removes_expiring_fields_once, replies_equal_valkeys,
      expired_fields_are_invisible_before_their_removal, the_primary_removes_expired_fields,
      a_new_primary_finds_the_expired_fields, a_long_write_does_not_bring_back_expired_fields, the_router_and_tokens_work,
      time_stands_still_for_the_fields_of_a_long_script, a_restore_skips_a_hash_whose_fields_have_expired,
