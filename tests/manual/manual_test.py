@@ -110,7 +110,7 @@ def all_programs_say_their_version():
 
 def each_command_parses_the_options_of_its_rows_and_no_others():
     """It is given every option that any source file names, and one that none does, so it only lists its complaints."""
-    sources = "".join(read(path) for path in glob.glob(f"{SOURCE}/replication/cli/**/*.c", recursive=True))
+    sources = "".join(read(path) for path in glob.glob(f"{SOURCE}/replication/cli/**/*.[ch]", recursive=True))
     known = sorted(set(re.findall(r'"(--[a-z][a-z-]*)"', sources)) - {"--help", "--password"} | {"--no-such-option"})
     access = options_in(tool("help", "access").stdout)
     for name in NAMES:

@@ -120,6 +120,7 @@ def expiry(desk, page):
     node = desk.node().start()
     assert page.run("Key expiry (TTL) and eviction").split() == ["OK", "OK"]
     assert 0 < node.call("TTL", "session:42") <= 1800
+    assert page.run("Hash fields").split()[:2] == ["1", "1"] and 0 < node.call("HTTL", "cart:7", "FIELDS", 1, "tea")[0] <= 60
     node.stop()
     page.run("Size limit and eviction")
     assert node.call("CONFIG", "GET", "maxmemory") == ["maxmemory", str(2 << 30)]
@@ -193,8 +194,9 @@ def scripts(desk, page):
     desk.node().start()
     if has_lua():
         page.run("Lua scripts")
+        page.run("Functions")
     else:
-        page.left.pop(0)
+        page.left.clear()
 
 
 def tokens(desk, page):
