@@ -61,6 +61,7 @@ struct link_puller {
   int64_t clock_offset_ms; /* from the source's clock to the earliest arrival of a message here */
   uint64_t clock_ns;       /* up to when the offset allows for drift */
   uint64_t hello_ns, hello_wall_ms;
+  uint64_t hello_lead_ms;  /* how far the time in HELLO was ahead of the wall clock */
   uint64_t hello_again_ns; /* when the source needs a new HELLO */
   bool has_progress;       /* the source has sent one */
   bool only_pulls;         /* the source gets no progress from this cluster, so it needs HELLO for its recovery */
@@ -169,11 +170,16 @@ static int find_direct(struct link_puller *p, uint64_t now_ns, struct buf *direc
   return link_mesh_direct(p->opt.mesh, p->opt.report, p->epoch, &p->prefixes, now_ns, direct);
 }
 
+static uint64_t lead_ms(const struct link_puller *p, uint64_t wall_ms) {
+  return greatest(merge_own_ms(p->opt.engine), wall_ms) - wall_ms;
+}
+
 static struct link_message hello(struct link_puller *p) {
   struct engine_identity self;
   engine_identity(p->opt.engine, &self);
   p->hello_ns = env_mono_ns(engine_env(p->opt.engine));
   p->hello_wall_ms = env_wall_ms(engine_env(p->opt.engine));
+  p->hello_lead_ms = lead_ms(p, p->hello_wall_ms);
   const bool is_new = !get_u64(p->place.origin.cluster); /* such a link merges nothing until the rules agree */
   return (struct link_message){.type = LINK_HELLO,
                                .version = LINK_PROTOCOL,
@@ -449,8 +455,12 @@ static int check_hello_clock(struct link_puller *p, uint64_t now_ns) {
   struct env *env = engine_env(p->opt.engine);
   const uint64_t wall_ms = env_wall_ms(env),
                  assumed_ms = p->hello_wall_ms + (env_mono_ns(env) - p->hello_ns) / NS_PER_MS;
-  if (greatest(wall_ms, assumed_ms) - least(wall_ms, assumed_ms) <= HELLO_CLOCK_ERROR_MS && now_ns < p->hello_again_ns)
-    return DW_OK;
+  const bool has_jumped = greatest(wall_ms, assumed_ms) - least(wall_ms, assumed_ms) > HELLO_CLOCK_ERROR_MS;
+  /* A log that is ahead runs slower until the wall clock reaches it. That can take days, so the source is told only
+   * each time that the lead has halved. */
+  const uint64_t lead = lead_ms(p, wall_ms);
+  const bool has_slowed = p->hello_lead_ms > lead + greatest(lead, (uint64_t)HELLO_CLOCK_ERROR_MS);
+  if (!has_jumped && !has_slowed && now_ns < p->hello_again_ns) return DW_OK;
   return dw_fail(DW_STALE, "the link connects again to tell its source this cluster's time and state");
 }
 

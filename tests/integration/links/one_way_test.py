@@ -368,6 +368,21 @@ def the_fast_clock_of_a_one_way_source_deletes_nothing_in_its_puller(a, b):
     assert "link-clock" not in findings(a)
 
 
+@clock.controlled()
+def the_clock_warning_ends_when_the_log_of_the_puller_is_no_longer_ahead(a, b):
+    start_named(a, b)
+    dabbawal("link", "add", b.resp, "in", a.resp, "--prefix", "s")
+    deliver(a, b, prefix="s")
+    clock.advance(20)
+    b.call("SET", "own", "with a time that is too late")
+    clock.advance(-20)
+    b.restart()
+    await_("the warning", lambda: "link-clock" in findings(a))
+    clock.skip(300)  # the log's time runs 10% slower until the clock has reached it
+    b.call("SET", "own", "with the right time")
+    await_("the end of the warning", lambda: "link-clock" not in findings(a))
+
+
 play(a_restored_source_goes_on_once_its_puller_shows_that_nothing_is_lost, a_restored_source_waits_until_it_has_pulled_its_lost_writes_back,
      the_operator_can_give_up_the_lost_writes_of_one_recovery, an_empty_source_waits_until_its_puller_has_discarded_the_lost_writes,
      a_lost_write_counts_although_its_progress_never_arrived, a_home_waits_for_the_puller_of_a_hub_that_has_lost_the_same_writes,
@@ -378,4 +393,4 @@ play(a_restored_source_goes_on_once_its_puller_shows_that_nothing_is_lost, a_res
      a_restored_puller_sells_only_if_the_operator_knows_that_its_source_never_pulled, a_refund_waits_for_the_puller,
      a_source_without_rights_waits_for_no_puller, a_cluster_behind_a_rebuilt_puller_reports_nothing_if_the_source_has_everything,
      a_cluster_behind_a_rebuilt_puller_reports_the_lost_writes_too, a_source_that_has_lost_only_other_keys_has_not_diverged,
-     the_fast_clock_of_a_one_way_source_deletes_nothing_in_its_puller)
+     the_fast_clock_of_a_one_way_source_deletes_nothing_in_its_puller, the_clock_warning_ends_when_the_log_of_the_puller_is_no_longer_ahead)
