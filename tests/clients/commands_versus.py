@@ -34,18 +34,21 @@ def as_map(flat):
     return dict(zip(flat[::2], flat[1::2], strict=True))
 
 
-def description(connection, name):
+def description(connection, name, geo_words=()):
     [info] = ask(connection, f"COMMAND INFO {name}")
     specs = [(sorted(spec["flags"]), spec["begin_search"], spec["find_keys"]) for spec in map(as_map, info[8])]
     group = as_map(ask(connection, f"COMMAND DOCS {name.split('|')[0]}")[1])["group"]
-    return info[1], info[3:6], sorted(COMPARED_WORDS & {*info[2], *info[6]}), specs, group
+    words = {*info[2], *info[6], *(geo_words if group == "geo" else ())}
+    return info[1], info[3:6], sorted(COMPARED_WORDS & words), specs, group
 
 
 use_programs(BUILD)
 with Processes("commands") as processes:
     redis, ours = (Client(port) for port in start_both(processes))
     names = {name for category in CATEGORIES for name in ask(redis, f"ACL CAT {category}") if not name.endswith("|help")}
-    found = [(name, description(redis, name), description(ours, name)) for name in sorted({*names, "lcs", "dump", "restore"} - LEFT_OUT)]
+    names = sorted({*names, "lcs", "dump", "restore"} - LEFT_OUT)
+    # Unlike in Redis, a user who is denied sorted sets cannot reach them through the geo commands.
+    found = [(name, description(redis, name, geo_words=["@sortedset"]), description(ours, name)) for name in names]
     for example in KEY_EXAMPLES.replace("\n", ",").split(","):
         found.append((example, *(ask(server, f"COMMAND GETKEYSANDFLAGS {example}") for server in (redis, ours))))
     different = [f"{what}\n  Redis says    {theirs}\n  dabbawal says {mine}" for what, theirs, mine in found if theirs != mine]

@@ -82,8 +82,8 @@ static int protected_call(lua_State *L) {
 
 static int acl_check_cmd(lua_State *L) {
   struct vm_task *task = vm_running()->task;
-  const uint8_t *argv[FEW_WORDS];
-  size_t argl[FEW_WORDS];
+  const uint8_t *argv[FEW_WORDS] = {0};
+  size_t argl[FEW_WORDS] = {0};
   struct cmd cmd = {0, argv, argl};
   if (!take_words(L, &cmd)) return lua_error(L);
   if (!resp_find(cmd.argv[0], cmd.argl[0])) return redis_raise(L, "Invalid command passed to server.acl_check_cmd()");
