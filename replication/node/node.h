@@ -150,7 +150,7 @@ struct peer {
   bool withheld;          /* the cursor has reached the record that removes this follower, so it gets no more blocks */
   bool spoke;             /* it has acknowledged something since its last HELLO */
   atomic_bool gone;       /* what a worker still does for it is of no use */
-  bool fence_waits;       /* a FENCE, until the log was cut or the switchover that it asks for has ended */
+  bool fence_waits;       /* a FENCE, until the log was cut or a role change has ended */
   bool asked_pause;       /* a candidate that has asked this primary to pause for a switchover */
   bool asked_take_over;   /* a stopping primary whose request has started a switchover to this node */
   bool make_waits;        /* for the resumed checkpoint: the connection before this one still has a job on it; or for
@@ -300,7 +300,7 @@ struct node {
   struct cycle_check *cycle_check;              /* follow_cycle_check.c's; NULL: nobody is asked */
   struct follow_file settings_of_open;   /* role and `primary` as the program gave them */
   bool was_told;                  /* DIR/FOLLOW is there */
-  bool moved;                     /* and says so (follow_file.h): a relay will not do */
+  bool moved;                     /* the cluster chose whom this node follows, so a relay will not do */
   uint64_t resume_ns;             /* not before that is it tried again to follow `primary` */
   uint64_t hands_over_to;         /* node id: we pause for it ... */
   uint64_t hands_over_until_ns;   /* ... so long */

@@ -181,11 +181,12 @@ static void note_told(struct node *n, bool by_operator, const char *primary) {
   const struct follow_file *set = &n->settings_of_open;
   const dw_options opt = {.role = set->role, .primary = set->setting[0] ? set->setting : NULL};
   const bool as_set = set->role == DW_FOLLOWER && primary && strcmp(set->setting, primary) == 0;
-  const bool moved = !by_operator && set->role == DW_FOLLOWER && primary && primary[0];
+  const bool by_cluster = !by_operator && primary && primary[0], moved = by_cluster && set->role == DW_FOLLOWER;
   const bool keep = moved || (by_operator && !as_set);
   char dir[4096], *end;
-  if (n->opt->stay_follower || (!keep && !n->was_told)) return;
-  n->moved = moved;
+  if (n->opt->stay_follower) return;
+  n->moved = by_cluster;
+  if (!keep && !n->was_told) return;
   int rc = engine_store_dir(n->e, dir, sizeof dir);
   if (rc == DW_OK && (end = strrchr(dir, '/'))) *end = '\0';
   if (rc == DW_OK) rc = keep ? follow_file_save(n->env, dir, &opt, primary, moved) : follow_file_remove(n->env, dir);

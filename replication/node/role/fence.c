@@ -185,8 +185,9 @@ static int begun(struct peer *p, const struct msg_fence *ask, const char *addres
   /* An old primary whose log may hold more waits to be told (dw_follow, dw_rejoin), unless it is to rejoin by itself;
    * one that handed over has nothing more. */
   bool follows = n->role == DW_FOLLOWER || ask->epoch == n->handed_over_epoch || n->opt->auto_rejoin;
-  if (rc == DW_OK && follows && address[0] && !engine_removed(n->e) && !change_role_follow_told(n, address))
-    rc = dw_fail(DW_LOCKED, "another role change is in progress on the voting node");
+  /* The new primary tells its peers only once, so its message waits for the end of another role change. */
+  if (rc == DW_OK && address[0] && !engine_removed(n->e))
+    p->fence_waits = follows ? !change_role_follow_told(n, address) : n->role_change.step != ROLE_IDLE;
   return rc;
 }
 
@@ -220,6 +221,7 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
     pause_for(p, ask->node_id, &m.writing);
   } else if (ask->what != FENCE_ASK) {
     int rc = ask->what == FENCE_PROMISE ? promise_at_rest(p, ask, address, &m.writing) : begun(p, ask, address);
+    if (p->fence_waits) return;
     m.verdict = rc ? FENCE_REFUSED : FENCE_PROMISED;
     if (rc) dw_error_copy(m.text, MSG_TEXT_BYTES);
     /* In a switchover the candidate asks again until the paused primary has finished its writes. */

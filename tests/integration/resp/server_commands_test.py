@@ -8,12 +8,13 @@ import json
 import pathlib
 import re
 import secrets
+import socket
 import sys
 import time
 import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Etcd, Router, attempt, await_failover_ready, await_settled, dabbawal, start_cluster
+from nodes import Etcd, Router, attempt, await_failover_ready, await_settled, dabbawal, peers, start_cluster
 from processes import HOST, await_, eventually
 from scenes import PASSWORD, add_user, has_lua, play, says
 
@@ -271,11 +272,12 @@ def switch_around(processes, nodes, *flags):
     eventually("the audit record", n3.audit_log, lambda log: "take over" in log)
     assert client.call("FAILOVER", "TO", HOST, n2.resp, "TIMEOUT", 60000) == "OK"
     await_switchover(nodes, n2)
+    assert client.call("INCR", "n") == 3  # until the router knows the new primary, only a command with a token is certain
     assert client.call("SENTINEL", "FAILOVER", "shop") == "OK"
     await_switchover(nodes, n3)
     assert n1.call("SENTINEL", "FAILOVER", "shop") == "OK"
     await_switchover(nodes, n1)
-    assert client.call("INCR", "n") == 3
+    assert client.call("INCR", "n") == 4
 
 
 def failover_without_etcd(processes, n1, n2, n3):
@@ -297,13 +299,35 @@ def only_one_of_two_switchovers_wins(n1, n2, n3):
         clients = [node.connect() for node in candidates]
         for client in clients:
             client.send(["SENTINEL", "FAILOVER", "dabbawal"])
-        for client in clients:
-            client.reply()
+        replies = [attempt(client.reply) for client in clients]  # the later one may have lost its primary already
+        assert "OK" in replies, replies
         for node in candidates:
             eventually("the end of the switchover", lambda node=node: node.call("INFO", "replication"), lambda info: "state:no-failover" in info)
         # A late candidate may take over from the winner. The old primary then votes again, but as a follower.
         await_("the old primary to follow", lambda old=old, start=start: "now a follower" in old.log()[start:])
         assert old.log()[start:].split("now a follower")[0].count("a vote for its promotion") == 1, old.log()[start:]
+
+
+def a_beaten_candidate_follows_the_winner(n1, n2, n3):
+    nodes = n1, n2, n3
+    with socket.create_server((HOST, 0)) as silent:  # n3 waits for its answer, and is still a candidate when n2 wins
+        more_peers = "--peers", f"{peers(*nodes)[1]},{HOST}:{silent.getsockname()[1]}"
+        start_cluster(nodes, "--mode", "async", own=lambda node: more_peers if node is n3 else ())
+        n1.await_followers(2)
+        eventually("the switchover to start", lambda: n3.ask("SENTINEL", "FAILOVER", "dabbawal"), lambda reply: reply == "OK")
+        n3.await_log("starting promotion")
+        assert n1.call("FAILOVER", "TO", HOST, n2.resp) == "OK"
+        n1.await_log("now a follower")
+        await_settled(nodes)
+
+
+def a_former_primary_that_missed_a_switchover_finds_the_primary(n1, n2, n3):
+    nodes = n1, n2, n3
+    start_cluster(nodes, "--mode", "async", own=lambda node: {n1: ("--peer-timeout", "2s"), n3: peers(n2, n3)}.get(node, ()))
+    n1.await_followers(2)
+    for old, new in (n1, n2), (n2, n3):  # n3 does not tell n1
+        dabbawal("switchover", old.resp, new.resp)
+        new.await_followers(2, counting=False)
 
 
 def failover_is_refused_or_fails(n1, n2):
@@ -332,4 +356,5 @@ def failover_needs_peers(n1, n2):
 play(a_grant_allows_one_command_within_the_patterns, a_grant_follows_later_rules, a_grant_works_through_the_router, a_grant_keeps_a_cache_valid,
      monitor_shows_each_command_once, monitor_shows_no_secret, monitor_needs_access_to_all_data, waitaof_counts_only_synced_copies,
      client_filters, failover_without_etcd, failover_with_etcd, only_one_of_two_switchovers_wins,
+     a_beaten_candidate_follows_the_winner, a_former_primary_that_missed_a_switchover_finds_the_primary,
      failover_is_refused_or_fails, failover_needs_peers)
