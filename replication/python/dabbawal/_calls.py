@@ -109,27 +109,33 @@ def in_thread(work: Callable[[threading.Event], T]) -> T:
 
     On the main thread, Python would raise KeyboardInterrupt in a callback, where ctypes discards it.
     """
-    interrupted, finished = threading.Event(), threading.Event()
+    interrupted = threading.Event()
     if threading.current_thread() is not threading.main_thread() or not threading.main_thread().is_alive():
         return work(interrupted)
     results: list[T] = []
     errors: list[BaseException] = []
+    running = threading.Lock()  # not an Event, whose own lock stays held if KeyboardInterrupt arrives inside wait()
+    running.acquire()
 
     def run() -> None:
         try:
             results.append(work(interrupted))
         except BaseException as e:
             errors.append(e)
-        finished.set()
+        running.release()
+
+    def wait() -> None:
+        while not (results or errors):
+            running.acquire(timeout=0.1)  # a signal that another thread receives does not end this wait
 
     thread = threading.Thread(target=run, name="dabbawal")
     try:
         thread.start()
-        finished.wait()
+        wait()
     finally:
         interrupted.set()
         if thread.ident:
-            finished.wait()
+            wait()
     if errors:
         raise errors.pop()
     return results[0]

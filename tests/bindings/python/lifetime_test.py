@@ -128,8 +128,8 @@ class Lifetimes(Case):
     def test_ctrl_c_ends_the_wait_for_a_coordinator(self):
         self.assertEqual(["interrupted"], self.program(f"""
             def interrupt(sent=[]):
-                if not sent:
-                    sent.append(os.kill(os.getpid(), signal.SIGINT))
+                if not sent:  # the kernel may give the signal to any thread
+                    sent.append(signal.pthread_kill(threading.get_ident(), signal.SIGINT))
             signal.signal(signal.SIGINT, signal.default_int_handler)
             try:
                 d.Engine("other", node_id=1, listen="{address()}", peers="{address()}", log=lambda *_: None,
