@@ -30,8 +30,9 @@ struct reclaim {
   atomic_bool joined;      /* the thread pool has been acquired */
   atomic_uint asked;       /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
-  atomic_bool paused;          /* automatic compactions are off */
-  _Atomic uint64_t wanted_key; /* the data key that the job was last asked to rewrite the files with */
+  atomic_bool has_replaced_files; /* the input files of a compaction may still be on the disk */
+  atomic_bool paused;             /* automatic compactions are off */
+  _Atomic uint64_t wanted_key;    /* the data key that the job was last asked to rewrite the files with */
   _Atomic uint64_t plain_bytes, old_key_bytes, rewritten_key; /* see store_health */
   /* Only the job uses the next two fields. */
   uint64_t rewriting_key;

@@ -30,6 +30,7 @@ bool reclaim_range(struct rocks *r, const char *first, size_t first_n, const cha
   rocksdb_compactoptions_set_bottommost_level_compaction(o, LAST_LEVEL_TOO);
   rocksdb_compact_range_opt(r->db, o, first, first_n, last, last_n);
   rocksdb_compactoptions_destroy(o);
+  r->reclaim.has_replaced_files = true;
   return !atomic_load(&r->reclaim.stop) && rocks_property(r->db, "rocksdb.background-errors") == errors;
 }
 
@@ -92,6 +93,34 @@ static void rewrite_old_files(struct rocks *r) {
     thread_pool_schedule_at(&k->job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + REWRITE_AGAIN_NS);
 }
 
+/* RocksDB 9 has dropped the parameter `force`. */
+static void enable_file_deletions(rocksdb_t *db, char **err) {
+  typedef void (*old_fn)(rocksdb_t *, unsigned char force, char **);
+  typedef void (*new_fn)(rocksdb_t *, char **);
+  /* clang-format off */
+  const old_fn older = _Generic(&rocksdb_enable_file_deletions, old_fn: rocksdb_enable_file_deletions, default: NULL);
+  const new_fn newer = _Generic(&rocksdb_enable_file_deletions, new_fn: rocksdb_enable_file_deletions, default: NULL);
+  /* clang-format on */
+  if (older) older(db, 0, err);
+  if (newer) newer(db, err);
+}
+
+/* If a point read is the last user of a replaced file, RocksDB keeps that file until its next flush or compaction.
+ * Enabling file deletions makes it look for such files at once. */
+static void remove_replaced_files(struct rocks *r) {
+  struct reclaim *k = &r->reclaim;
+  char *err = NULL; /* an error costs only disk space */
+  if (!k->has_replaced_files || k->stop) return;
+  if (rocks_property(r->db, "rocksdb.num-live-versions") > 1) {
+    thread_pool_schedule_at(&k->job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + AGAIN_NS);
+    return;
+  }
+  k->has_replaced_files = false;
+  rocksdb_disable_file_deletions(r->db, &err);
+  if (!err) enable_file_deletions(r->db, &err);
+  rocksdb_free(err);
+}
+
 static void run(void *arg) {
   struct rocks *r = arg;
   struct reclaim *k = &r->reclaim;
@@ -110,6 +139,7 @@ static void run(void *arg) {
   }
   if (urgent && done && k->paused && !k->stop)
     k->paused = !reclaim_set_automatic(r, true); /* or the engine asks again */
+  if (done) remove_replaced_files(r);
   k->running = false;
   rewrite_old_files(r);
   process_leave();

@@ -1,6 +1,8 @@
 /* Tests FLUSHDB, both when it deletes keys one by one and when it uses a RocksDB range deletion
  * (engine/apply/apply_v2.h). */
 #include <glob.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -145,6 +147,28 @@ START_TEST(space_that_a_snapshot_has_kept_until_the_end_comes_back_after_the_nex
 }
 END_TEST
 
+static atomic_bool is_reading;
+
+static void *read_missing_keys(void *engine) {
+  dw_value v;
+  for (uint64_t key = 0; is_reading; key++) (void)dw_get(engine, NULL, &key, sizeof key, &v);
+  return NULL;
+}
+
+/* A read may be the last user of the files that the compaction has replaced. */
+START_TEST(space_comes_back_although_reads_go_on) {
+  pthread_t readers[4];
+  fill(MUCH);
+  restart();
+  is_reading = true;
+  for (size_t i = 0; i < 4; i++) ck_assert_int_eq(pthread_create(&readers[i], NULL, read_missing_keys, primary->e), 0);
+  talk(fd, "FLUSHALL\r\n", OK);
+  await_space(primary->dir);
+  is_reading = false;
+  for (size_t i = 0; i < 4; i++) pthread_join(readers[i], NULL);
+}
+END_TEST
+
 START_TEST(a_flush_that_was_answered_outlasts_kill_9) {
   struct daemon_proc d = {.exe = "dabbawal-primary"};
   fill(MUCH);
@@ -172,6 +196,7 @@ int main(void) {
   tcase_add_test(t, of_one_commit_stays_what_is_put_behind_its_last_flush);
   tcase_add_test(t, a_transaction_that_examines_too_many_keys_writes_nothing);
   tcase_add_test(t, space_that_a_snapshot_has_kept_until_the_end_comes_back_after_the_next_start);
+  tcase_add_loop_test(t, space_comes_back_although_reads_go_on, 0, 3);
   tcase_add_test(t, a_flush_that_was_answered_outlasts_kill_9);
   suite_add_tcase(s, t);
   return check_main(s);
