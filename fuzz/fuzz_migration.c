@@ -29,7 +29,8 @@ static int replicate(bool snapshot, const uint8_t *data, size_t n, size_t piece,
   for (size_t at = 0; rc == DW_OK && at < n; at += piece)
     rc = batcher_feed(&b, data + at, n - at < piece ? n - at : piece);
   if (rc == DW_OK) rc = snapshot ? batcher_end_snapshot(&b) : batcher_flush(&b);
-  CHECK(h->last.offset <= n && (rc == DW_OK || !snapshot || h->last.phase == PHASE_SNAPSHOT));
+  CHECK(h->last.offset <= n);
+  CHECK(rc == DW_OK || !snapshot || !h->last.step || h->last.phase == PHASE_SNAPSHOT);
   batcher_free(&b);
   return rc;
 }

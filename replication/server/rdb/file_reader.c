@@ -21,12 +21,12 @@ static int on_item(void *arg, const struct rdb_item *item) {
 }
 
 /* Valkey 9.2 can compress a whole dump. It then begins with "VCS", the version 1 and the number of the codec. */
-static bool is_compressed(const uint8_t *header) {
-  return memcmp(header, "VCS\1", 4) == 0;
+static bool is_compressed(const uint8_t *p, size_t n) {
+  return n >= 4 && memcmp(p, "VCS\1", 4) == 0;
 }
 
 bool rdb_file_begins(const uint8_t *p, size_t n) {
-  if (n > HEADER_BYTES && is_compressed(p)) return true;
+  if (is_compressed(p, n)) return true;
   if (n <= HEADER_BYTES || (memcmp(p, "REDIS0", 6) != 0 && memcmp(p, "VALKEY", 6) != 0)) return false;
   for (size_t i = 6; i < HEADER_BYTES; i++)
     if (p[i] < '0' || p[i] > '9') return false;
@@ -36,7 +36,7 @@ bool rdb_file_begins(const uint8_t *p, size_t n) {
 static int read_header(struct rdb_file *f, struct slice *in) {
   const uint8_t *p = rdb_take(in, HEADER_BYTES);
   if (!p) return RDB_MORE;
-  if (is_compressed(p))
+  if (is_compressed(p, HEADER_BYTES))
     return dw_fail(DW_UNSUPPORTED,
                    "Valkey has compressed the whole dump%s, which is not supported; run CONFIG SET rdbcompression yes "
                    "there, and save the dump again",
