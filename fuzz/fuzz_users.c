@@ -89,6 +89,7 @@ static void check_fallback(const struct user_record *u) {
   CHECK(!(fallback.rights & ~u->rights) && !(fallback.flags & ~u->flags));
   for (size_t i = 0; fallback.flags & USER_ON && i < catalog()->count; i++) {
     const struct acl_command *c = &catalog()->at[i];
+    if (name_is_among(c->name, " restore sort ")) continue; /* the releases that use the fallback lack them */
     const bool lacks_keys = c->needs == NEEDS_ALL_KEYS && !user_may_every_key(&fallback, c->rights);
     CHECK(!command_denied(u, c) || lacks_keys || !command_within_permissions(&fallback, c));
   }
