@@ -188,6 +188,9 @@ static int find_time(struct search *s) {
     struct timeline_choice stop;
     int rc = stop_in_run(s, i, limit, &stop);
     if (rc) return rc;
+    if (stop.lsn == s->runs[i].from.lsn)
+      return dw_fail(DW_CORRUPT, "%s: two archived objects give different times for LSN %" PRIu64 " of epoch %" PRIu64,
+                     s->catalog->bucket->url, stop.lsn + 1, stop.epoch);
     h->open_end = i == top && stop.lsn == limit;
     if (h->open_end && after_gap && stop.ns < s->until_ns) return time_not_there(s, &s->runs[i], after_gap);
     h->open_end &= !after_gap;
