@@ -55,6 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   CHECK(erasure_encode(&again, second) == n && memcmp(first, second, n) == 0);
   (void)erasure_next(&r, &(struct erasure_facts){0}, &reason);
   if (erasure_set_name(&again, data, size / 2, true) != DW_OK) return 0; /* OpenSSL is missing */
+  again.scoped = false;                                                  /* the key may be outside the record's scope */
   CHECK(erasure_set_add(&set, &r) == DW_OK && erasure_set_add(&set, &again) == DW_OK);
   CHECK(erasure_set_match(&set, data, size, &found) == DW_OK && found);
   buf_free(&set.bytes);

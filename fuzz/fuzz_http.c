@@ -27,7 +27,7 @@ static size_t arena_used, arena_live;
 
 /* What is as long as a text for others comes from malloc: it is freed by our code. */
 static UNCOUNTED void *arena_alloc(size_t n) {
-  if (n >= 200) return malloc(n);
+  if (n >= 40 && n != sizeof(cJSON)) return malloc(n);
   n = (n + 15) & ~(size_t)15;
   if (arena_used + n > sizeof arena) return NULL;
   arena_live++;

@@ -29,7 +29,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   built.pos = m.pos;
   built.format = m.format;
   built.features = m.features;
-  for (uint32_t i = 0; i < m.count; i++) CHECK(ckpt_manifest_add(&built, m.files[i].name, m.files[i].bytes) == DW_OK);
+  built.hashes = m.hashes;
+  for (uint32_t i = 0; i < m.count; i++) {
+    CHECK(ckpt_manifest_add(&built, m.files[i].name, m.files[i].bytes) == DW_OK);
+    built.files[i].hash = m.files[i].hash;
+  }
   again.len = 0;
   CHECK(ckpt_manifest_encode(&again, &built) == DW_OK);
   CHECK(again.len <= size && memcmp(again.data, data, again.len) == 0); /* the rest is of a later version */

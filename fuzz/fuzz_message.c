@@ -61,7 +61,10 @@ static void members(struct seen *x) {
   for (uint32_t i = 0; i < m.count && x->s.version < MSG_VERSION_GROWS; i++)
     m.member[i].formats = (struct msg_formats){0};
   f.body = x->again.data + MSG_HEADER_BYTES;
-  CHECK(msg_get_members(&f, &again) == DW_OK && memcmp(&m, &again, sizeof m) == 0);
+  CHECK(msg_get_members(&f, &again) == DW_OK);
+  for (uint32_t i = 0; i < m.count; i++) /* the shared features are sent only with features */
+    if (!m.member[i].formats.features) m.member[i].formats.shared_features = again.member[i].formats.shared_features;
+  CHECK(memcmp(&m, &again, sizeof m) == 0);
 }
 
 static void welcome(struct seen *x) {
