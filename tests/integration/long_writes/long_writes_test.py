@@ -260,10 +260,10 @@ def a_blocking_command_waits_if_its_worker_finds_nothing(node):
 
 
 def a_guarded_write_is_checked_again_after_its_worker(node):
-    node.start("--ack-timeout", "60s").call("RPUSH", "customer", *range(20000))
+    node.start("--ack-timeout", "60s").call("RPUSH", "customer", *range(120000))  # far more than the log leader pops in its 2 ms
     erase(node, "enables the feature")
     mark, before = node.call("DW.ERASUREMARK"), info(node, "dw_long_writes")
-    assert len(node.call("DW.UNLESSERASED", mark, "LPOP", "customer", 10000)) == 10000 and info(node, "dw_long_writes") == before + 1
+    assert len(node.call("DW.UNLESSERASED", mark, "LPOP", "customer", 60000)) == 60000 and info(node, "dw_long_writes") == before + 1
     with lock(node, "redis.call('GET', 'target')") as script, node.connect() as client:
         client.send(("DW.UNLESSERASED", mark, "SORT", "customer", "STORE", "target"))
         await_("the worker to start again", lambda: info(node, "dw_long_write_restarts"))
