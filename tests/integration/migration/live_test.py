@@ -75,8 +75,9 @@ def only_redis_expires_keys(processes, node):
     redis.pipeline("SET string 1 PX 600000", ("SADD", "set", *range(200)), "PEXPIRE set 600000", "SET dies 1 PX 600000")
     await_caught_up(node, redis)
     loader.kill()
-    redis.pipeline("MULTI", "PEXPIRE string 1", "PEXPIRE set 1", "INCR string", "SADD set more", "PEXPIRE set 700000", "PERSIST string", "EXEC",
-                   "PEXPIRE dies 1")
+    # Redis 7.0 reads its clock twice in PEXPIRE, so a TTL of 1 ms can delete the key at once.
+    redis.pipeline("MULTI", "PEXPIRE string 500", "PEXPIRE set 500", "INCR string", "SADD set more", "PEXPIRE set 700000", "PERSIST string",
+                   "EXEC", "PEXPIRE dies 500")
     await_("Redis to expire the key", lambda: not redis.call("EXISTS", "dies"))
     loader.start()
     await_caught_up(node, redis)
