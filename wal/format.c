@@ -145,6 +145,9 @@ static const struct {
     /* @enabled-by migration: The first `dabbawal load` [from a running Redis server](docs/guides/from-redis.md).
      * @block migration: The block begins or ends a [migration](replication/cli/migrate/README.md). */
     {BLOCK_FEATURE_MIGRATION, "migration"},
+    /* @enabled-by sharding: `dabbawal shard init` or `add`; see [Sharding](docs/guides/sharding.md).
+     * @block sharding: The block changes the [shard map](engine/shard/README.md). */
+    {BLOCK_FEATURE_SHARDING, "sharding"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

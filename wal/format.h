@@ -119,6 +119,7 @@ struct block_need {
 #define BLOCK_FEATURE_EXTENDED_MERGE 0x80000u /* the block has the first extended merge record: engine/merge/ */
 #define BLOCK_FEATURE_FIELD_TTLS 0x100000u /* the block has the first hash field with a TTL: engine/collections/ */
 #define BLOCK_FEATURE_MIGRATION 0x200000u /* the block begins or ends a migration: engine/migration/ */
+#define BLOCK_FEATURE_SHARDING 0x400000u /* the block changes the shard map: engine/shard/ */
 #define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
 
 uint32_t block_features_known(void); /* the features of this release */
@@ -244,6 +245,7 @@ static inline bool ns_is_database(uint8_t ns) { return ns == NS_USER || (ns >= N
 #define USER_RECORD_KEY 'u'         /* NS_USERS: followed by a name; the value has the user's id at USER_RECORD_ID_AT */
 #define USER_RECORD_ID_AT 1u
 #define CLUSTER_TOKENS_KEY "tokens" /* NS_CLUSTER: the first token that the table may hold: engine/txn/token_internal.h */
+#define CLUSTER_MOVED_TOKENS_KEY "moved-tokens" /* NS_CLUSTER: engine/txn/token_internal.h */
 #define CLUSTER_GIVEN_UP_KEY "given-up" /* NS_CLUSTER: the highest token that was given up: engine/txn/token_internal.h */
 
 struct wal_op {
@@ -271,7 +273,9 @@ enum {
   EXT_ADDED = 5,  /* puts that are sums: struct wal_added, one after the other */
   EXT_SWEPT = 6,  /* no client asked for these deletes, the keys had expired or were evicted: engine/expiry/swept.h */
   EXT_LAST = EXT_SWEPT,
-  EXT_DERIVED = 8 /* empty: a number was computed from a stored value, without an entry in EXT_ADDED */
+  EXT_DERIVED = 8, /* empty: a number was computed from a stored value, without an entry in EXT_ADDED */
+  EXT_MOVED_IN = 9, /* empty: the commit copies changes from another shard */
+  EXT_MOVED_OUT = 10 /* empty: the commit deletes copies of keys that belong to another shard */
 };
 struct wal_ext {
   uint8_t type; /* without EXT_MUST */

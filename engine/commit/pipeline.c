@@ -75,7 +75,7 @@ void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct reque
 }
 
 void pipeline_decided(dw_engine *e, struct write_request *r, struct request_list *done) {
-  if (r->verdict) dw_fail_reason(dw_fail(r->verdict, "%s", r->error), r->reason);
+  if (r->verdict) dw_fail_slot(dw_fail_reason(dw_fail(r->verdict, "%s", r->error), r->reason), r->slot);
   pipeline_finish(e, r, r->verdict, done);
 }
 

@@ -97,11 +97,12 @@ uint64_t request_deadline(const struct write_request *r, uint64_t now) {
 void request_keep_error(struct write_request *r) {
   dw_error_copy(r->error, sizeof r->error);
   r->reason = dw_error_reason();
+  r->slot = dw_error()->slot;
 }
 
 int request_result(const struct write_request *r) {
   if (r->rc == DW_OK) return DW_OK;
   const dw_lsn lsn = request_lsn(r);
-  dw_fail_reason(dw_fail(r->rc, "%s", r->error), r->reason);
+  dw_fail_slot(dw_fail_reason(dw_fail(r->rc, "%s", r->error), r->reason), r->slot);
   return lsn ? dw_fail_in_doubt(r->rc, lsn) : r->rc;
 }

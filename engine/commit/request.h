@@ -61,6 +61,7 @@ struct write_request {
 
   int rc;
   enum error_reason reason;
+  uint16_t slot;
   char error[256];
   dw_commit_fn fn; /* NULL for a synchronous request */
   void *arg;

@@ -235,6 +235,7 @@ struct dw_engine {
   bool apply_busy;        /* mu; a thread holds the apply role. Only engine/apply/ changes it */
   struct quorum_state quorum; /* only engine/role/ changes it */
   struct write_rules write_rules;
+  _Atomic(const struct key_guard *) key_guard; /* conditional/key_guard.h; NULL: all keys may be used */
   struct admission admission; /* mu */
   atomic_bool has_overload_target;
   struct trouble trouble;

@@ -25,6 +25,7 @@ const char *dw_rc_name(int rc) {
                                       [DW_WRONG_TYPE] = "DW_WRONG_TYPE",
                                       [DW_NOT_HOME] = "DW_NOT_HOME",
                                       [DW_RESIDENCY] = "DW_RESIDENCY",
+                                      [DW_WRONG_SHARD] = "DW_WRONG_SHARD",
                                       [DW_OVERLOADED] = "DW_OVERLOADED"};
   if (rc < 0 || (unsigned)rc >= sizeof names / sizeof *names || !names[rc]) return "DW_UNKNOWN";
   return names[rc];

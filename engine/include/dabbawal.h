@@ -112,6 +112,7 @@ enum {
   DW_WRONG_TYPE = 32,       /* the key holds another type than the call needs, such as a hash for dw_get; nothing was done */
   DW_NOT_HOME = 33,        /* only another cluster, which the message names, may write this key; nothing was done */
   DW_RESIDENCY = 36,       /* a residency rule forbids it; nothing was done or sent */
+  DW_WRONG_SHARD = 37,     /* this shard does not serve the key's slot now; nothing was done */
   DW_OVERLOADED = 34       /* admission control refused the write; nothing was done. The message begins with
                               "retry-after-ms=N". It occurs only if the operator has turned admission control on */
 };

@@ -13,6 +13,7 @@
   X(prepared_state)                                                                                                    \
   X(merge)                                                                                                             \
   X(migration)                                                                                                         \
+  X(shard)                                                                                                             \
   X(erasures)                                                                                                          \
   X(consumers)                                                                                                         \
   X(reservations)                                                                                                      \

@@ -49,6 +49,9 @@ struct engine_module {
   /* For the sweep's decide function, if it logs data that it has read at `scanned_lsn` without reading it again. After
    * an error, the sweep logs nothing and repeats the scan. */
   int (*check_scan)(struct write_view *, dw_lsn scanned_lsn);
+  /* Returns the LSN in the ids of collections whose records the module logs before their keys, or UINT64_MAX. Any
+   * thread. See long_writes_bound. */
+  dw_lsn (*unfinished_from)(dw_engine *);
 
   void (*status)(dw_engine *, dw_status *, size_t size); /* fills its members, as far as they lie within `size` bytes */
 };

@@ -47,9 +47,14 @@ int epochs_reserve(struct epoch_list *l, size_t more) {
   return DW_OK;
 }
 
+static void set_last_gap(struct epoch_list *l, struct epoch_record gap) {
+  l->last_gap = gap;
+  l->gap_epoch = gap.epoch;
+}
+
 void epochs_add(struct epoch_list *l, const struct epoch_record *rec) {
   size_t at = l->count;
-  if (rec->gap && rec->epoch >= l->last_gap.epoch) l->last_gap = *rec;
+  if (rec->gap && rec->epoch >= l->last_gap.epoch) set_last_gap(l, *rec);
   while (at && l->records[at - 1].epoch > rec->epoch) at--;
   if (at && l->records[at - 1].epoch == rec->epoch) {
     l->records[at - 1] = *rec;
@@ -70,9 +75,17 @@ void epochs_add(struct epoch_list *l, const struct epoch_record *rec) {
 void epochs_cut(struct epoch_list *l, uint64_t above) {
   while (l->count && l->records[l->count - 1].epoch > above) l->count--;
   if (l->last_gap.epoch <= above) return;
-  l->last_gap = (struct epoch_record){0};
+  struct epoch_record gap = {0};
   for (size_t i = 0; i < l->count; i++)
-    if (l->records[i].gap) l->last_gap = l->records[i];
+    if (l->records[i].gap) gap = l->records[i];
+  set_last_gap(l, gap);
+}
+
+void epochs_replace(struct epoch_list *l, const struct epoch_list *with) {
+  l->records = with->records;
+  l->count = with->count;
+  l->cap = with->cap;
+  set_last_gap(l, with->last_gap);
 }
 
 uint64_t epoch_next_opening(uint64_t last, uint32_t draw) {
@@ -119,7 +132,7 @@ int epochs_load(dw_engine *e, struct store *store, struct epoch_list *l) {
   int rc = store->ops->iter_create(store, NS_SYSTEM, &it);
   if (rc) return rc;
   l->count = 0;
-  l->last_gap = (struct epoch_record){0};
+  set_last_gap(l, (struct epoch_record){0});
   for (store->ops->iter_seek(it, key_prefix, strlen(key_prefix)); rc == DW_OK && store->ops->iter_valid(it);
        store->ops->iter_next(it)) {
     size_t klen, vlen;

@@ -9,6 +9,7 @@
 struct epoch_list {
   struct epoch_record *records; /* sorted by epoch */
   size_t count, cap;
+  _Atomic uint64_t gap_epoch;   /* last_gap.epoch, for readers without the mutex */
   struct epoch_record last_gap; /* the newest one with a gap, even if `records` has dropped it; or all zero */
 };
 
@@ -19,6 +20,7 @@ int epochs_reserve(struct epoch_list *, size_t more);
 void epochs_add(struct epoch_list *, const struct epoch_record *);
 /* Removes the epochs above `above`, whose blocks were cut from the log or never applied. */
 void epochs_cut(struct epoch_list *, uint64_t above);
+void epochs_replace(struct epoch_list *, const struct epoch_list *with); /* takes its records, and frees nothing */
 /* Adds the epochs that begin in the log after `from`, which the store does not have yet. Does not read the log if the
  * list already has the log's last epoch. */
 int epochs_read(struct wal *, const struct wal_pos *from, struct epoch_list *);

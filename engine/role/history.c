@@ -35,6 +35,10 @@ dw_history_gap history_gap_before(dw_engine *e, uint64_t *epoch) {
   return (dw_history_gap)found.gap;
 }
 
+uint64_t history_gap_epoch(const dw_engine *e) {
+  return e->epochs.gap_epoch;
+}
+
 bool history_unverified(dw_engine *e) {
   return e->history.unverified;
 }

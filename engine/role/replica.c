@@ -454,7 +454,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   old_store->delete_on_release = true;
   store_damage_clear(e);
   struct epoch_list old_epochs = e->epochs;
-  e->epochs = in->epochs;
+  epochs_replace(&e->epochs, &in->epochs);
   in->epochs = old_epochs;
   node_file_update(&e->node, &in->node);
   system_records_install(&e->modules, &in->records);

@@ -7,6 +7,8 @@
 struct node_services {
   struct link_service *_Atomic links;
   struct resolver *_Atomic resolver;
+  struct shard_peers *_Atomic shard_peers;
+  struct shard_mover *_Atomic shard_mover;
 };
 
 #endif

@@ -29,6 +29,7 @@ int dw_fail_text(int rc, const char *text) {
   message.text[n] = '\0';
   message.rc = rc;
   message.reason = REASON_NONE;
+  message.slot = 0;
   message.in_doubt = false;
   message.lsn = 0;
   return rc;
@@ -77,6 +78,7 @@ int dw_fail_prefix(int rc, const char *fmt, ...) {
   const struct dw_message cause = message;
   dw_fail(rc, "%s: %s", text, cause.text);
   message.reason = cause.reason;
+  message.slot = cause.slot;
   return cause.in_doubt ? dw_fail_in_doubt(rc, cause.lsn) : rc;
 }
 
@@ -111,6 +113,11 @@ enum error_reason dw_error_reason(void) {
 
 int dw_fail_reason(int rc, enum error_reason reason) {
   message.reason = reason;
+  return rc;
+}
+
+int dw_fail_slot(int rc, uint16_t slot) {
+  message.slot = slot;
   return rc;
 }
 

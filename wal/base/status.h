@@ -40,6 +40,7 @@ enum {
   DW_WRONG_TYPE = 32,
   DW_NOT_HOME = 33,
   DW_RESIDENCY = 36,
+  DW_WRONG_SHARD = 37,
   DW_OVERLOADED = 34
 };
 #endif
@@ -101,6 +102,7 @@ struct dw_message {
   char text[512];
   int rc; /* the code that the text was set with */
   enum error_reason reason;
+  uint16_t slot; /* of the key, with DW_WRONG_SHARD */
   bool in_doubt; /* the write may still take effect; false means that it was not done */
   dw_lsn lsn;    /* of a write in doubt, or 0 if it is not known */
 };
@@ -116,6 +118,7 @@ enum error_reason dw_error_reason(void);
  *   return dw_fail_in_doubt(dw_fail(DW_TIMEOUT, "..."), lsn);
  */
 int dw_fail_reason(int rc, enum error_reason);
+int dw_fail_slot(int rc, uint16_t slot);
 int dw_fail_in_doubt(int rc, dw_lsn lsn);
 
 #endif

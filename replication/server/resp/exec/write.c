@@ -156,10 +156,11 @@ static void publish(struct conn *c, struct pending_write *p) {
 void pending_keep_error(struct pending_write *p) {
   p->error = strdup(dw_last_error());
   p->reason = dw_error_reason();
+  p->slot = dw_error()->slot;
 }
 
 static struct dw_message failure_of(const struct pending_write *p) {
-  struct dw_message why = {.reason = p->reason, .in_doubt = p->lsn != 0, .lsn = p->lsn};
+  struct dw_message why = {.reason = p->reason, .slot = p->slot, .in_doubt = p->lsn != 0, .lsn = p->lsn};
   snprintf(why.text, sizeof why.text, "%s", p->error ? p->error : "");
   return why;
 }

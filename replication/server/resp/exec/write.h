@@ -36,6 +36,7 @@ struct pending_write {
   dw_lsn lsn;
   char *error; /* the message for rc; NULL if there was no memory for it */
   enum error_reason reason;
+  uint16_t slot;
   struct buf reply; /* sent if rc is DW_OK; empty means +OK */
   bool publishes;   /* `reply` is a pubsub_item and its message_id, published when the entry reaches the head */
   size_t counted;   /* this entry's share of the connection's queue.bytes */

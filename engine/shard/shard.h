@@ -1,0 +1,47 @@
+/* The module that makes a cluster a shard. It keeps the shard map (shard_map.h) as a system record, and lets the cluster
+ * serve only the keys of its own slots. Other keys get DW_WRONG_SHARD, with the slot in dw_error()->slot. Keys of the
+ * databases 1 to 15 get DW_INVALID. Any thread may call these functions, unless a comment says otherwise. */
+#ifndef DW_ENGINE_SHARD_SHARD_H
+#define DW_ENGINE_SHARD_SHARD_H
+
+#include "engine/conditional/conditional_write.h"
+#include "engine/shard/shard_rules.h"
+
+/* ---- according to this node's log; these take no lock ------------------------------------------------ */
+
+bool shard_in_use(const dw_engine *);
+bool shard_is_confirmed(dw_engine *);
+uint64_t shard_changes(const dw_engine *); /* rises whenever another map takes effect */
+uint64_t shard_releases(const dw_engine *); /* rises whenever this shard stops serving a slot */
+
+enum slot_service {
+  SLOT_SERVED,
+  SLOT_ARRIVING,  /* it will soon be served here, or else elsewhere; a client should wait */
+  SLOT_ELSEWHERE, /* another shard is its owner */
+  SLOT_UNSERVED   /* the map names this shard, but it is unconfirmed or has lost the slot */
+};
+enum slot_service shard_slot_service(dw_engine *, uint16_t slot); /* SLOT_SERVED if the cluster is not a shard */
+
+/* ---- the map ----------------------------------------------------------------------------------------- */
+
+/* Copies the newest map in this node's log, which may be uncommitted. It is the one for redirecting clients. Takes a
+ * short lock. `count` is 0 if the cluster is not a shard. */
+void shard_map_copy(dw_engine *, struct shard_map *out);
+/* Reads the applied map, which is the one for other shards and for operators. Has the errors of dw_get, except for
+ * DW_NOT_FOUND. */
+int shard_map_read(dw_engine *, struct shard_map *out);
+
+/* Commits a step on the primary, and blocks until no failover can lose it. SHARD_LEARN and SHARD_ANNOUNCE wait for that
+ * only with `force`, and SHARD_RESOLVE and SHARD_CLEANED never do, because they can be repeated. `lsn` may be NULL, and
+ * is 0 if nothing was written. It has the errors of shard_map_step and of dw_write, and DW_UNSUPPORTED until all nodes
+ * support sharding. SHARD_INIT and SHARD_JOIN also return DW_INVALID for data or settings that a shard cannot have. */
+int shard_change(dw_engine *, const struct shard_step *, dw_lsn *lsn);
+/* The decide function of shard_change. Its argument is the struct shard_step. */
+int shard_decide(void *step, struct write_view *, dw_batch *out);
+
+/* For a decide function whose write must not be missed by a copy that is in progress, such as an erasure. Every attempt
+ * to move slots to or from this shard then starts again. During a hand-over, it returns an error to pass on, and the
+ * write waits. */
+int shard_restart_moves(struct write_view *);
+
+#endif
