@@ -1,0 +1,42 @@
+/* What this node knows about the nodes of each shard, including its own. Every node of a shard polls the other shards,
+ * and a primary also commits what it learns from their maps. README.md has the rules. Any thread may call the functions,
+ * except for the first two. */
+#ifndef DW_SHARDS_PEERS_H
+#define DW_SHARDS_PEERS_H
+
+#include "engine/shard/shard_map.h"
+
+/* The first registers the service, which has no thread until the cluster is a shard. Errors: DW_NO_MEMORY. */
+int shard_peers_create(dw_engine *);
+void shard_peers_destroy(dw_engine *); /* also after an error */
+
+#define SHARD_VIEW_FOLLOWERS 15u /* further followers are left out */
+
+struct shard_node {
+  uint64_t id; /* 0: not known yet */
+  /* Its Redis port. In this node's own shard the host may be a wildcard, which conn_reach replaces. */
+  char address[DW_ADDRESS_BYTES];
+  dw_lsn applied_lsn; /* at the last poll */
+};
+
+struct shard_view {
+  /* The last known primary. Until the shard has answered, it is the first address of the shard's entry. */
+  struct shard_node primary;
+  uint64_t epoch; /* of that primary; 0: the shard has not answered yet */
+  unsigned follower_count;
+  struct shard_node followers[SHARD_VIEW_FOLLOWERS]; /* the connected ones that serve clients, except delayed ones */
+  /* The last poll reached the primary. For the own shard: this node is the primary, or is connected to it. It is also
+   * true until the first poll has ended. */
+  bool is_reachable;
+  char error[DW_LINK_ERROR_BYTES]; /* why it is not reachable, or empty */
+};
+
+/* Copies the cached view of a shard, given its entry in a map of this node. Takes a short lock, and does no I/O. */
+void shard_peers_view(dw_engine *, const struct shard_entry *, struct shard_view *out);
+/* Rises whenever a view changes, except for its `applied_lsn` and `error`. Read it before the views that you cache, and
+ * also watch shard_changes. Takes no lock. */
+uint64_t shard_peers_changes(const dw_engine *);
+/* Asks for an immediate poll of all shards, and returns at once. Frequent calls are combined. */
+void shard_peers_poll_now(dw_engine *);
+
+#endif
