@@ -9,6 +9,7 @@
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/write_trigger.h"
+#include "engine/erasure/interface/deleting.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "wal/base/minmax.h"
@@ -178,6 +179,30 @@ int erasures_changed(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, struct er
   if (rc == DW_OK) rc = load_after(k.snapshot, true, *lsn, set);
   if (rc == DW_OK) *lsn = s.changed_lsn;
   if (!snapshot) dw_snapshot_destroy(k.snapshot);
+  return rc;
+}
+
+static int stop_at_uncleaned(void *arg, struct slice key, struct slice value) {
+  struct erasure r;
+  (void)arg, (void)key;
+  const int rc = erasure_decode(value.data, value.n, &r);
+  return rc || r.stage >= ERASURE_CLEANED ? rc : DW_CONFLICT;
+}
+
+int erasures_were_deleting(dw_snapshot *snapshot, bool *deleting) {
+  const int rc = erasure_scan(snapshot, NS_ERASURES, (struct slice){(const uint8_t *)"o", 1}, stop_at_uncleaned, NULL);
+  *deleting = rc == DW_CONFLICT;
+  return *deleting ? DW_OK : rc;
+}
+
+int erasures_are_deleting(dw_engine *e, uint64_t min_age_ms, bool *deleting) {
+  struct erasure_summary s;
+  dw_snapshot *snapshot = NULL;
+  int rc = erasure_summary_applied(e, &s);
+  *deleting = s.total && min_age_ms && dw_now_ms(e) - s.last_ms < min_age_ms; /* a future time wraps around */
+  if (rc || *deleting || !s.open) return rc;
+  if ((rc = dw_snapshot_create(e, NULL, &snapshot)) == DW_OK) rc = erasures_were_deleting(snapshot, deleting);
+  dw_snapshot_destroy(snapshot);
   return rc;
 }
 

@@ -1,0 +1,29 @@
+/* The preconditions of a move: the target must protect the keys as well as the source does, and no erased data may
+ * travel. POLICY.md in the parent folder has the reasons. Any thread may call these functions, without the engine's
+ * mutex. Each refusal has a message that tells the operator what to do. */
+#ifndef DW_ENGINE_SHARD_MOVE_MOVE_TERMS_H
+#define DW_ENGINE_SHARD_MOVE_MOVE_TERMS_H
+
+#include "engine/collections/collection.h"
+
+/* What the target says about itself:  version:u8 flags:u8 rules */
+struct move_terms {
+  bool is_encrypted;
+  struct slice rules; /* a valid residency record */
+};
+/* Pure. `out` points into the bytes. Errors: DW_INVALID, DW_UNSUPPORTED (they are from a newer release). */
+int move_terms_decode(struct slice, struct move_terms *out);
+
+/* On the target. Appends its terms. Call it before SHARD_BEGIN, and again for the hand-over. Errors: DW_CONFLICT (no
+ * attempt may begin yet, because of a recent erasure), DW_NO_MEMORY, and those of reading the store. */
+int move_terms_describe(dw_engine *target, struct buf *out);
+
+/* On the source. Call it when an export opens, before each batch, and before the hand-over. It reads no data unless the
+ * cluster has had an erasure. Errors: DW_RESIDENCY, DW_INVALID (the target is not encrypted), DW_CONFLICT (an erasure
+ * is still deleting, so try again later), and those of move_terms_decode and of reading the store. */
+int move_terms_check(dw_engine *source, struct slice terms);
+/* On the source. Call it once, before anything is sent from the snapshot, which may be older than what move_terms_check
+ * sees. Errors: DW_CONFLICT, and those of reading the store. */
+int move_terms_check_snapshot(dw_snapshot *);
+
+#endif
