@@ -6,6 +6,7 @@
 #include "engine/commit/log_step.h"
 #include "engine/conditional/conditional_write_state.h"
 #include "engine/conditional/exclusive_writer.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/key_waits_internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/store/store.h"
@@ -123,7 +124,8 @@ static int decide(dw_engine *e, struct write_view *v, struct write_request *r, b
   int rc = x->trigger.in_use ? x->trigger.ops->begin(v) : DW_OK;
   if (rc == DW_OK && x->locks.in_use) rc = x->locks.owner->load(v);
   if (rc == DW_OK && r->decide) rc = r->decide(r->plan, v, &x->out);
-  if (has_exclusive_writer(x) && rc == DW_OK && !v->waits_for && !v->repeats) rc = exclusive_writer_check(v);
+  if (restricts_keys(e) && rc == DW_OK && !v->waits_for && !v->repeats)
+    rc = has_exclusive_writer(x) ? exclusive_writer_check(v) : key_guard_check_write(v);
   if (v->locking.takes) return rc || v->waits_for ? rc : decide_locking(e, v, r);
   if (any_locks(x) && rc == DW_OK && !v->waits_for && !v->repeats && !v->locking.releases) rc = check_locks(e, v);
   if (x->trigger.in_use && !x->trigger.internal && rc == DW_OK && !v->waits_for && !v->repeats)
@@ -151,7 +153,7 @@ static bool may_have_locks(const dw_engine *e) {
 bool conditional_writes_active(const dw_engine *e, const struct request_list *group) {
   return e->conditional_writes->on || group->deciding || long_writes_exist(&e->conditional_writes->long_writes) ||
          e->conditional_writes->trigger.in_use || may_have_locks(e) || may_have_trigger(e, e->applied.lsn) ||
-         has_exclusive_writer(e->conditional_writes) ||
+         restricts_keys(e) ||
          atomic_load_explicit(&e->conditional_writes->asked, memory_order_relaxed);
 }
 
@@ -186,7 +188,7 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
 static inline bool only_trigger(const dw_engine *e, const struct conditional_group *t) {
   const struct conditional_writes *x = e->conditional_writes;
   return x->trigger.in_use && x->trigger.loaded && !any_locks(x) && !t->locked.head && x->on && !t->later.head &&
-         t->now_ns >= x->all_keys_until_ns && !has_exclusive_writer(x);
+         t->now_ns >= x->all_keys_until_ns && !restricts_keys(e);
 }
 
 static inline bool is_ignored(const dw_engine *e, const struct write_request *r) {
@@ -289,7 +291,7 @@ static void decide_group(dw_engine *e, struct conditional_group *t) {
       request_list_push(&t->locked, r);
       continue;
     }
-    if ((r->decide || x->trigger.in_use || any_locks(x) || has_exclusive_writer(x) ||
+    if ((r->decide || x->trigger.in_use || any_locks(x) || restricts_keys(e) ||
          (known && may_have_trigger(e, t->applied.lsn))) &&
         rc == DW_OK && !v.next_group) {
       if (r->decide) x->used_ns = t->now_ns;

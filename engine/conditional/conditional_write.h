@@ -56,6 +56,7 @@ void write_view_read_from_group(struct write_view *);
  * valid. It shows uncommitted writes, so reveal its content only after this write has completed with the result that
  * `decide` returned. A range delete in `out` must cover a whole namespace. The caller destroys the snapshot. */
 int write_view_key_snapshot(struct write_view *, uint8_t ns, dw_snapshot **out);
+int write_view_is_empty(struct write_view *, uint8_t ns, bool *is_empty); /* according to such a snapshot */
 /* Looks up a TTL hint (ttl.h) like write_view_get, usually from a cache. */
 int write_view_find_hint(struct write_view *, const uint8_t hint[2]);
 /* Returns DW_OK if the key has not changed since the read position. Returns DW_CONFLICT if it has, or if that can no

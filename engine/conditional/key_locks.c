@@ -1,6 +1,7 @@
 /* See key_locks.h. */
 #include "engine/conditional/key_locks.h"
 
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/long_write_internal.h"
 #include "wal/base/status.h"
 
@@ -72,6 +73,8 @@ static const dw_token *holder_of(struct write_view *v, uint8_t ns, struct slice 
 }
 
 bool write_view_is_locked(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
+  const struct key_guard *guard = ns == NS_USER && !v->skips_guard ? key_guard_of(v->e) : NULL;
+  if (guard && !guard->may_change(v, (struct slice){key, klen})) return true;
   return holder_of(v, ns, (struct slice){key, klen}, &(dw_token){{0}}) != NULL;
 }
 

@@ -62,6 +62,7 @@ int write_view_lock_read(struct write_view *, const struct key_lock *);
 
 /* ---- for decide functions -------------------------------------------------------------------------- */
 
+/* Also returns true if the key guard (key_guard.h) allows no change of the key now. */
 bool write_view_is_locked(struct write_view *, uint8_t ns, const void *key, size_t klen);
 
 /* These make the write wait for a lock. They then return an error, which the decide function must return. */

@@ -3,6 +3,7 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/commit/pipeline.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/long_write_engine.h"
 #include "engine/conditional/write_trigger.h"
@@ -66,7 +67,8 @@ bool lock_waits_has_waited(const struct write_request *r) {
 
 int lock_waits_fail(const dw_engine *e, const struct write_request *r) {
   const enum long_wait kind = long_wait_of(&r->lock_holder);
-  if (kind == LONG_WAIT_FOR_TRIGGER) return engine_write_trigger(e)->ops->waited_in_vain();
+  const struct key_guard *guard = key_guard_of(e);
+  if (kind == LONG_WAIT_FOR_TRIGGER) return (guard ? guard->waited_in_vain : engine_write_trigger(e)->ops->waited_in_vain)();
   if (kind)
     return dw_fail(DW_TIMEOUT, "nothing was written: %s; try again",
                    kind == LONG_WAIT_FOR_SLOT

@@ -468,6 +468,7 @@ dw_lsn long_writes_bound(dw_engine *e) {
   struct long_writes *l = long_writes_of(e);
   const dw_lsn applied = e->applied_lsn;
   dw_lsn bound = applied;
+  EACH_MODULE(m) if (m->unfinished_from) bound = least(bound, m->unfinished_from(e));
   pthread_mutex_lock(&l->mu);
   EACH_WRITE(w, l) bound = least(bound, w->turn.written);
   pthread_mutex_unlock(&l->mu);

@@ -3,6 +3,7 @@
 
 #include "engine/commit/failover_safety.h"
 #include "engine/commit/log_step.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
@@ -193,6 +194,7 @@ static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, s
   s->now_ms = write_view_expiry_ms(v);
   if (ns != NS_ELEMENTS && !ns_is_database(ns) && v->budget.state == BUDGET_RUNNING) v->budget.state = BUDGET_NONE;
   int rc = write_view_step(v);
+  if (rc == DW_OK && v->e->key_guard && !s->also_expired) rc = write_view_check_guard(v, ns, (struct slice){key, klen});
   if (rc || (rc = read_key(&k, ns, key, klen))) return rc;
   rc = lock_read(v, 0, ns, key, klen);
   s->split = &split;
@@ -263,6 +265,19 @@ int write_view_key_snapshot(struct write_view *v, uint8_t ns, dw_snapshot **out)
   return waits_for ? not_yet(v, waits_for) : rc;
 }
 
+int write_view_is_empty(struct write_view *v, uint8_t ns, bool *is_empty) {
+  dw_snapshot *snapshot = NULL;
+  dw_iter *it = NULL;
+  int rc = write_view_key_snapshot(v, ns, &snapshot);
+  if (rc == DW_OK) rc = engine_snapshot_iter(snapshot, ns, &(dw_range){0}, false, &it);
+  if (rc == DW_OK) dw_iter_seek_first(it);
+  *is_empty = !dw_iter_valid(it);
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  dw_snapshot_destroy(snapshot);
+  return rc;
+}
+
 int write_view_ignore_value(void *arg, const struct value_head *head, const char *val, size_t n) {
   (void)arg, (void)head, (void)val, (void)n;
   return DW_OK;
@@ -328,6 +343,7 @@ static int unchanged(struct write_view *v, uint8_t ns, const void *key, size_t k
                                                                      klen + 1, missing ? p->lsn : UINT64_MAX);
   const dw_lsn lsn = c ? c->lsn : 0;
   read_key_free(&k);
+  if (v->e->key_guard && write_view_check_guard(v, ns, (struct slice){key, klen})) return DW_CONFLICT;
   if ((rc = lock_read(v, 0, ns, key, klen)) || v->protection.is_running) return rc;
   rc = check_tracked(v, p);
   return rc ? rc : lsn > p->lsn ? changed(v, lsn) : DW_OK;

@@ -9,6 +9,14 @@ const char *engine_dir_name(const dw_engine *e) {
   return e->name;
 }
 
+dw_lsn engine_applied_lsn(const dw_engine *e) {
+  return atomic_load_explicit(&e->applied_lsn, memory_order_acquire);
+}
+
+bool engine_is_read_only(const dw_engine *e) {
+  return e->read_only;
+}
+
 uint64_t engine_mono_ns(dw_engine *e) {
   return engine_now_ns(e);
 }

@@ -12,6 +12,7 @@ const char *engine_dir(const dw_engine *);
 const char *engine_dir_name(const dw_engine *); /* as the program gave it, for messages */
 const struct store_ops *engine_store_ops(const dw_engine *);
 bool engine_has_threads(const dw_engine *);
+bool engine_is_read_only(const dw_engine *);
 struct handle_list *engine_holders(const dw_engine *); /* the open iterators, snapshots and transactions */
 
 /* Returns the tag that marks value headers (value_header.h), or 0 before the upgrade to format 2. */
@@ -19,6 +20,7 @@ uint64_t engine_value_tag(const dw_engine *);
 
 /* Returns the applied position. Data that is read afterwards includes everything up to it, and possibly more. */
 dw_point engine_applied_point(const dw_engine *);
+dw_lsn engine_applied_lsn(const dw_engine *); /* the same, and cheaper */
 
 uint64_t engine_mono_ns(dw_engine *);
 static inline bool engine_is_primary(dw_engine *e) {

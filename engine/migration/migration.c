@@ -76,21 +76,13 @@ int migration_step(struct write_view *v, dw_batch *out, struct slice expected, s
 /* ---- the beginning and the end --------------------------------------------------------------------- */
 
 static int check_empty(struct write_view *v, unsigned db) {
-  dw_snapshot *snapshot = NULL;
-  dw_iter *it = NULL;
-  int rc = write_view_key_snapshot(v, database_ns(db), &snapshot);
-  if (rc == DW_OK) rc = engine_snapshot_iter(snapshot, database_ns(db), &(dw_range){0}, false, &it);
-  if (rc == DW_OK) {
-    dw_iter_seek_first(it);
-    rc = !dw_iter_valid(it) ? dw_iter_status(it)
-                            : dw_fail(DW_INVALID,
-                                      "a migration needs an empty cluster, but database %u has keys; if you do not "
-                                      "need them, run FLUSHALL on this cluster",
-                                      db);
-  }
-  dw_iter_destroy(it);
-  dw_snapshot_destroy(snapshot);
-  return rc;
+  bool is_empty;
+  const int rc = write_view_is_empty(v, database_ns(db), &is_empty);
+  if (rc || is_empty) return rc;
+  return dw_fail(DW_INVALID,
+                 "a migration needs an empty cluster, but database %u has keys; if you do not need them, run FLUSHALL "
+                 "on this cluster",
+                 db);
 }
 
 /* A migration replaces all keys, and must not destroy a write that the cluster has acknowledged. */

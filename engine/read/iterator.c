@@ -9,6 +9,7 @@
 
 #include "dabbawal_collections.h"
 #include "engine/clock/cluster_time.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/core/access.h"
 #include "engine/core/engine.h"
 #include "engine/core/store_ref.h"
@@ -37,6 +38,8 @@ struct dw_iter {
   struct buf joined;         /* the value of the last split string */
   int rc;                    /* of reading that value; an error is final */
   char *error;
+  const struct key_guard *guard; /* may be NULL */
+  dw_engine *e;                  /* set together with `guard` */
 };
 
 /* ---- ranges -------------------------------------------------------------------------------- */
@@ -83,6 +86,12 @@ int iter_adopt(struct handle_list *in, struct store_ref *ref, struct store_iter 
   return DW_OK;
 }
 
+int iter_use_guard(dw_iter *i, dw_engine *e) {
+  i->e = e;
+  i->guard = key_guard_of(e);
+  return i->guard ? i->guard->check_scan(e) : DW_OK;
+}
+
 bool iter_needs_pieces(const dw_engine *e, uint8_t ns) {
   return engine_features(e) & BLOCK_FEATURE_SPLIT_STRINGS && ns_is_database(ns) && split_reads.need == SPLIT_WHOLE;
 }
@@ -91,13 +100,14 @@ int iter_open_pieces(dw_iter *i, struct store_snap *snap) {
   return snap->ops->snap_iter(snap, NS_ELEMENTS, &(dw_range){0}, &i->pieces);
 }
 
-/* Keys and pieces need two store iterators, which show the same data only if they come from one snapshot. */
-static int create_with_pieces(dw_engine *e, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
+/* Keys and pieces need two store iterators, which show the same data only if they come from one snapshot. A key guard
+ * needs the snapshot's exact LSN. */
+static int create_on_snapshot(dw_engine *e, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
   struct snap_point at;
   struct store_iter *it;
   int rc = snap_point_take(e, NULL, &at);
   if (rc) return rc;
-  if (stored) at.now_ms = 0;
+  if (stored) at.now_ms = 0, at.shows_all = true;
   rc = at.snap->ops->snap_iter(at.snap, ns, range, &it);
   if (rc == DW_OK) rc = snap_point_adopt(&at, ns, engine_holders(e), it, out);
   snap_point_drop(&at);
@@ -110,7 +120,7 @@ static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_
   int rc = withhold_check_read(e, ns);
   if (rc == DW_OK) rc = read_consistent(e, ro);
   if (rc) return rc;
-  if (iter_needs_pieces(e, ns)) return create_with_pieces(e, ns, range, stored, out);
+  if (iter_needs_pieces(e, ns) || key_guard_of(e)) return create_on_snapshot(e, ns, range, stored, out);
   const dw_point point = engine_applied_point(e);
   const uint64_t now_ms = stored ? 0 : cluster_time_expiry_ms(e);
   struct store_ref *ref = store_ref_get(e);
@@ -219,11 +229,14 @@ static void join_pieces(dw_iter *i, const struct value_head *head) {
   i->error = strdup(dw_last_error());
 }
 
-/* Caches the current record. Returns false if it has expired or is a hidden collection. */
+/* Caches the current record. Returns false if it has expired, or is hidden. */
 static bool take_record(dw_iter *i) {
   const uint64_t tag = store_value_tag(i->ref->store);
   struct value_head head;
   i->key = i->it->ops->iter_key(i->it, &i->klen);
+  if (i->guard && !i->guard->shows(i->e, (struct slice){(const uint8_t *)i->key, i->klen},
+                                   (struct read_position){i->point.lsn, true}))
+    return false;
   i->val = i->it->ops->iter_value(i->it, &i->vlen);
   i->deadline_ms = 0;
   i->type = VALUE_BYTES;

@@ -24,5 +24,7 @@ struct engine_point;
  * ends. */
 int engine_point_iter(struct engine_point *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
 bool engine_point_is_long(const struct engine_point *); /* true if it has a snapshot, and may wait for the disk */
+/* Makes the iterator skip the keys that the key guard hides, if there is one. Returns the guard's refusal. */
+int iter_use_guard(dw_iter *, dw_engine *);
 
 #endif

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "engine/clock/cluster_time.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/core/access.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
@@ -31,6 +32,8 @@ struct engine_point {
   struct store_ref *ref; /* `ref` and `snap` are used only with a snapshot */
   struct store_snap *snap;
   size_t work;
+  const struct key_guard *guard; /* may be NULL */
+  dw_lsn applied;                /* before the position was chosen */
   struct split_string split;
   struct read_plain plain; /* the state of the last read; now_ms is kept across reads */
 };
@@ -40,14 +43,17 @@ static int begin(struct engine_point *p) {
   int rc = withhold_check(p->e);
   if (rc == DW_OK) rc = read_enter(p->e, p->ro, &store, &p->ticket);
   if (rc) return rc;
+  p->applied = engine_applied_lsn(p->e);
   if (!p->by_snapshot && store->ops->point_begin && store->ops->point_begin(store, &p->at)) {
     p->store = store;
+    p->guard = key_guard_of(p->e);
     return DW_OK;
   }
   p->by_snapshot = true;
   p->ref = store_ref_get(p->e);
   store_leave(p->e, p->ticket);
   rc = p->ref->store->ops->snap_create(p->ref->store, &p->snap);
+  p->guard = key_guard_of(p->e);
   if (rc)
     store_ref_put(p->ref);
   else
@@ -90,6 +96,8 @@ static int look(struct engine_point *p, uint8_t ns, const void *key, size_t klen
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   if (!p->store) rc = begin(p);
+  if (rc == DW_OK && p->guard)
+    rc = key_guard_check_read(p->e, ns, (struct slice){key, klen}, (struct read_position){.lsn = p->applied});
   p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, any_type, {0}, &p->split};
   if (rc == DW_OK)
     rc = p->by_snapshot ? p->snap->ops->snap_look(p->snap, k.internal, klen + 1, read_see_plain, &p->plain)
@@ -118,7 +126,7 @@ int engine_point_iter(struct engine_point *p, uint8_t ns, const dw_range *range,
   if (rc == DW_OK) rc = p->snap->ops->snap_iter(p->snap, ns, &r, &it);
   if (rc) return rc;
   const struct snap_point at = {
-      .ref = p->ref, .snap = p->snap, .now_ms = stored ? 0 : engine_point_now_ms(p), .e = p->e};
+      .ref = p->ref, .snap = p->snap, .point.lsn = p->applied, .now_ms = stored ? 0 : engine_point_now_ms(p), .e = p->e, .shows_all = stored};
   rc = snap_point_adopt(&at, ns, engine_holders(p->e), it, out);
   if (rc == DW_OK) iter_show_collections(*out, true);
   return rc;

@@ -6,6 +6,7 @@
 
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/batch.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
@@ -102,6 +103,16 @@ __attribute__((noinline)) static int finish_split_look(struct store *store, stru
   return rc;
 }
 
+/* The guard is asked again if the key is missing, because it may have been withdrawn and deleted during the read. */
+__attribute__((noinline)) static int look_guarded(dw_engine *e, struct store *store, struct read_plain *p, const uint8_t *key, size_t klen) {
+  const struct slice name = {key + 1, klen - 1};
+  const struct read_position at = {.lsn = e->applied_lsn};
+  int rc = key_guard_check_read(e, key[0], name, at);
+  if (rc == DW_OK) rc = store->ops->look(store, key, klen, read_see_plain, p);
+  if (rc == FOUND_SPLIT_STRING) rc = finish_split_look(store, p, key, klen);
+  return rc == DW_NOT_FOUND && key_guard_check_read(e, key[0], name, at) ? DW_WRONG_SHARD : rc;
+}
+
 int engine_look(dw_engine *e, const dw_read_options *ro, uint8_t ns, const void *key, size_t klen, engine_see_fn see,
                 void *arg) {
   struct read_key k;
@@ -114,7 +125,8 @@ int engine_look(dw_engine *e, const dw_read_options *ro, uint8_t ns, const void 
   if (rc == DW_OK) {
     struct split_string split;
     struct read_plain plain = {.store = store, .see = see, .arg = arg, .asks = e, .split = &split};
-    rc = store->ops->look(store, k.internal, klen + 1, read_see_plain, &plain);
+    rc = e->key_guard ? look_guarded(e, store, &plain, k.internal, klen + 1)
+                      : store->ops->look(store, k.internal, klen + 1, read_see_plain, &plain);
     if (rc == FOUND_SPLIT_STRING) rc = finish_split_look(store, &plain, k.internal, klen + 1);
     if (rc == DW_OK && e->opt.max_bytes) sweep_read(e, k.internal, klen + 1); /* the test saves a call */
     store_leave(e, ticket);

@@ -6,6 +6,7 @@
 
 #include "engine/apply/delay_file.h"
 #include "engine/clock/cluster_time.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/core/access.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
@@ -67,11 +68,17 @@ static int look_in(const struct snap_point *p, const struct read_key *k, size_t 
   return read_split_string(plain, (struct read_source){.store = p->ref->store, .snap = p->snap}, NULL);
 }
 
+static int check_guard(const struct snap_point *p, const struct read_key *k, size_t klen) {
+  return key_guard_check_read(p->e, k->internal[0], (struct slice){k->internal + 1, klen},
+                              (struct read_position){p->point.lsn, true});
+}
+
 int snap_point_get(const struct snap_point *p, const struct read_key *k, size_t klen, struct store_copy *copy) {
   struct split_string split;
   struct read_plain plain = {
       .store = p->ref->store, .see = store_copy_value, .arg = copy, .now_ms = p->now_ms, .split = &split};
   if (withhold_check(p->e)) return DW_STALE;
+  if (check_guard(p, k, klen)) return DW_WRONG_SHARD;
   sweep_read(p->e, k->internal, klen + 1);
   return look_in(p, k, klen, &plain);
 }
@@ -80,7 +87,10 @@ int snap_point_adopt(const struct snap_point *p, uint8_t ns, struct handle_list 
                      dw_iter **out) {
   atomic_fetch_add_explicit(&p->ref->refs, 1, memory_order_relaxed);
   int rc = iter_adopt(in, p->ref, it, &p->point, p->now_ms, out);
-  if (rc || !iter_needs_pieces(p->e, ns) || (rc = iter_open_pieces(*out, p->snap)) == DW_OK) return rc;
+  if (rc) return rc;
+  if (!p->shows_all && ns_is_database(ns)) rc = iter_use_guard(*out, p->e);
+  if (rc == DW_OK && iter_needs_pieces(p->e, ns)) rc = iter_open_pieces(*out, p->snap);
+  if (rc == DW_OK) return DW_OK;
   dw_iter_destroy(*out);
   *out = NULL;
   return rc;
@@ -273,6 +283,7 @@ int engine_snapshot_look_stored(dw_snapshot *s, uint8_t ns, const void *key, siz
     struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = stored ? 0 : s->at.now_ms, .any_type = true,
                                .split = &split};
     rc = withhold_check_read(s->at.e, ns);
+    if (rc == DW_OK && !stored) rc = check_guard(&s->at, &k, klen);
     if (rc == DW_OK) rc = look_in(&s->at, &k, klen, &plain);
     *head = plain.head;
     if (rc == DW_OK) sweep_read(s->at.e, k.internal, klen + 1);
@@ -302,7 +313,7 @@ int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool
   if (rc) return rc;
   if (!handle_enter(&s->open_handle)) return over();
   struct snap_point at = s->at;
-  if (stored) at.now_ms = 0;
+  if (stored) at.now_ms = 0, at.shows_all = true;
   rc = withhold_check_read(at.e, ns);
   if (rc == DW_OK) rc = at.snap->ops->snap_iter(at.snap, ns, s->flushed ? &(dw_range){"", 1, "", 1} : &r, &it);
   if (rc == DW_OK && s->flushed && s->run) rc = store_over_create(it, ns, &r, &s->run, 1, &it);

@@ -12,6 +12,7 @@ struct snap_point {
   dw_point point;
   uint64_t now_ms;
   dw_engine *e;
+  bool shows_all; /* its iterators ignore the key guard */
 };
 
 /* Waits for the requested consistency, then takes the view. */

@@ -14,6 +14,16 @@ bool shard_is_confirmed(dw_engine *);
 uint64_t shard_changes(const dw_engine *); /* rises whenever another map takes effect */
 uint64_t shard_releases(const dw_engine *); /* rises whenever this shard stops serving a slot */
 
+/* `changed` is called whenever another map takes effect, and at once if the cluster is a shard. It runs with the engine's
+ * locks held, so it may only start or wake a thread. The caller owns the struct until shard_unlisten has returned. */
+struct shard_listener {
+  void (*changed)(void *arg);
+  void *arg;
+  struct shard_listener *next; /* private */
+};
+void shard_listen(dw_engine *, struct shard_listener *);
+void shard_unlisten(dw_engine *, struct shard_listener *); /* accepts one that is not listening */
+
 enum slot_service {
   SLOT_SERVED,
   SLOT_ARRIVING,  /* it will soon be served here, or else elsewhere; a client should wait */

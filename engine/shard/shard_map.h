@@ -17,6 +17,10 @@ struct shard_history {
   uint64_t gap_epoch; /* as in dw_history */
 };
 
+static inline bool shard_history_equal(struct shard_history a, struct shard_history b) {
+  return hash128_eq(&a.cluster_id, &b.cluster_id) && a.gap_epoch == b.gap_epoch;
+}
+
 /* Only the shard itself changes its entry. Of two versions, the one with the higher incarnation and revision wins. */
 struct shard_entry {
   char name[SHARD_NAME_BYTES];
@@ -69,6 +73,7 @@ struct shard_map {
   } import;
   dw_lsn failed_attempt; /* if not 0, the tokens that this attempt has copied must still be deleted */
   dw_lsn last_gain;      /* the LSN at which this shard last became the owner of a slot */
+  bool is_leaving;       /* the cluster stops being a shard once its garbage is deleted */
 
   /* These two are not stored. shard_map_read sets them, and they travel with the map. */
   bool is_confirmed; /* the sender is the history that its own entry names, and that entry is not pending */

@@ -46,6 +46,7 @@ struct shard_step {
   uint64_t rate;
   dw_lsn attempt;
   bool force;
+  uint64_t epoch; /* if it is not 0, shard_decide refuses the step in any other epoch */
 };
 
 /* Applies the step of the commit at `lsn`. After an error the map may be partly changed. Errors: DW_INVALID (the step

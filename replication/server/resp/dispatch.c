@@ -295,7 +295,7 @@ static bool strong_run(struct work *w) {
   dw_value v = {0};
   k->rc = dw_get(w->e, &k->ro, "-", 1, &v); /* any key will do */
   dw_value_release(&v);
-  if (k->rc == DW_NOT_FOUND) k->rc = DW_OK;
+  if (k->rc == DW_NOT_FOUND || k->rc == DW_WRONG_SHARD) k->rc = DW_OK;
   if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
   return false;
 }
