@@ -274,7 +274,7 @@ static int confirm(const struct change *c) {
 static int claim_slot(const struct change *c, unsigned slot) {
   struct slot *s = &c->map->slots[slot];
   uint32_t newest = s->generation;
-  EACH_OTHER(other, c) newest = greatest(newest, other->slots[slot].generation);
+  EACH_OTHER(other, c) newest = (uint32_t)greatest(newest, other->slots[slot].generation);
   EACH_OTHER(other, c) {
     const struct slot *theirs = &other->slots[slot];
     if (!is_current(c->map, other)) continue;
