@@ -1,5 +1,7 @@
 /* Fuzzes the record of the residency rules, which links and the targets of moves also send, and the region URI of a
  * certificate. */
+#include <stdlib.h>
+
 #include "engine/residency/residency_rules.h"
 #include "engine/shard/move/move_terms.h"
 #include "fuzz/support/fuzz.h"
@@ -23,8 +25,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   char region[CERT_REGION_BYTES], again[CERT_REGION_BYTES], uri[CERT_URI_BYTES];
   struct move_terms terms;
   if (residency_record_check((dw_bytes){data, size}) == DW_OK) check_record((dw_bytes){data, size});
-  if (move_terms_decode((struct slice){data, size}, &terms) == DW_OK)
+  if (move_terms_decode((struct slice){data, size}, &terms) == DW_OK) {
     check_record((dw_bytes){terms.rules.data, terms.rules.n});
+    CHECK(policy_record_check_other(&terms.policies, &terms.policies, "it") == DW_OK);
+  }
+  free(terms.policies.at);
   if (size && cert_region_parse((const char *)data, size, region) && region[0]) {
     CHECK(residency_regions_check(residency_text(region)) == DW_OK && !strchr(region, ','));
     CHECK(cert_region_format(region, uri) == DW_OK && cert_region_parse(uri, strlen(uri), again));

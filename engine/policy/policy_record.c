@@ -132,3 +132,32 @@ struct policy_title policy_title(const dw_policy *p) {
   snprintf(t.text, sizeof t.text, "%s '%.64s'", p->kind == DW_POLICY_USER ? "user" : "prefix", t.name);
   return t;
 }
+
+/* Returns the longest prefix of the name that has a mode, or NULL. The record is sorted, so that is the last one. */
+static const dw_policy *write_policy_of(const struct policy_record *r, const dw_policy *name) {
+  const dw_policy *found = NULL;
+  for (size_t i = 0; i < r->count; i++) {
+    const dw_policy *p = &r->at[i];
+    if (p->kind == DW_POLICY_PREFIX && p->mode && p->name_len <= name->name_len &&
+        memcmp(p->name, name->name, p->name_len) == 0)
+      found = p;
+  }
+  return found;
+}
+
+/* The policy of a key changes only at a prefix of one of the records. */
+int policy_record_check_other(const struct policy_record *ours, const struct policy_record *theirs,
+                              const char *cluster) {
+  for (size_t i = 0; i < ours->count + theirs->count; i++) {
+    const dw_policy *name = i < ours->count ? &ours->at[i] : &theirs->at[i - ours->count];
+    const dw_policy *own = name->kind == DW_POLICY_PREFIX ? write_policy_of(ours, name) : NULL;
+    if (!own || own->mode == DW_ASYNC) continue;
+    const dw_policy *other = write_policy_of(theirs, name);
+    if (!other || other->mode < own->mode || other->acks < own->acks || other->ack_regions < own->ack_regions)
+      return dw_fail(DW_INVALID,
+                     "%s protects the writes to the %s less than their policy demands. Set the same policy there with "
+                     "'dabbawal policy set'",
+                     cluster, policy_title(name).text);
+  }
+  return DW_OK;
+}

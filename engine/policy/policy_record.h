@@ -26,6 +26,10 @@ int policy_record_change(struct policy_record *, const dw_policy *, bool remove)
 
 int policy_validate(const dw_policy *); /* returns DW_INVALID, with advice, if the fields do not fit together */
 
+/* Returns DW_INVALID, with advice, if another cluster's prefixes ask less of the writes to some key than ours. */
+int policy_record_check_other(const struct policy_record *ours, const struct policy_record *theirs,
+                              const char *cluster);
+
 static inline struct write_policy policy_for_writes(const dw_policy *p) {
   return (struct write_policy){(uint8_t)p->mode, (uint8_t)p->acks, (uint8_t)p->ack_regions};
 }

@@ -5,13 +5,16 @@
 #define DW_ENGINE_SHARD_MOVE_MOVE_TERMS_H
 
 #include "engine/collections/collection.h"
+#include "engine/policy/policy_record.h"
 
-/* What the target says about itself:  version:u8 flags:u8 rules */
+/* What the target says about itself:  version:u8 flags:u8 bytes:varint rules bytes:varint policies */
 struct move_terms {
   bool is_encrypted;
   struct slice rules; /* a valid residency record */
+  struct policy_record policies;
 };
-/* Pure. `out` points into the bytes. Errors: DW_INVALID, DW_UNSUPPORTED (they are from a newer release). */
+/* Pure. `rules` points into the bytes. The caller frees policies.at, also after an error. Errors: DW_INVALID,
+ * DW_UNSUPPORTED (the bytes are from a newer release), DW_NO_MEMORY. */
 int move_terms_decode(struct slice, struct move_terms *out);
 
 /* On the target. Appends its terms. Call it before SHARD_BEGIN, and again for the hand-over. Errors: DW_CONFLICT (no
@@ -19,8 +22,9 @@ int move_terms_decode(struct slice, struct move_terms *out);
 int move_terms_describe(dw_engine *target, struct buf *out);
 
 /* On the source. Call it when an export opens, before each batch, and before the hand-over. It reads no data unless the
- * cluster has had an erasure. Errors: DW_RESIDENCY, DW_INVALID (the target is not encrypted), DW_CONFLICT (an erasure
- * is still deleting, so try again later), and those of move_terms_decode and of reading the store. */
+ * cluster has had an erasure. Errors: DW_RESIDENCY, DW_INVALID (the target is not encrypted, or has weaker
+ * policies), DW_CONFLICT (an erasure is still deleting, so try again later), and those of move_terms_decode and of
+ * reading the store. */
 int move_terms_check(dw_engine *source, struct slice terms);
 /* On the source. Call it once, before anything is sent from the snapshot, which may be older than what move_terms_check
  * sees. Errors: DW_CONFLICT, and those of reading the store. */
