@@ -182,6 +182,8 @@ uint64_t merge_write_ms(struct write_view *);
 /* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. `first_lost_lsn` is 0,
  * unless the prefixes were linked in a history that this cluster has lost. It is then the first LSN that may differ. */
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes, dw_lsn first_lost_lsn);
+/* Returns DW_INVALID on a shard. Every change of the settings checks this in log order. Any thread. */
+int merge_check_not_shard(const dw_engine *);
 /* Call these in the write that adds or removes a link. The first also links the prefixes. */
 int merge_add_link(struct write_view *, dw_batch *out, const char *name, struct merge_prefixes);
 int merge_remove_link(struct write_view *, dw_batch *out, const char *name);

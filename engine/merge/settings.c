@@ -134,7 +134,7 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   struct merge *m;
   size_t rules = 0;
   int rc = removes(change->rule) ? DW_OK : merge_rule_parse(change->rule, &row);
-  if (rc || (rc = merge_begin(v, &m))) return rc;
+  if (rc || (rc = merge_check_not_shard(write_view_engine(v))) || (rc = merge_begin(v, &m))) return rc;
   struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
   if (old && old->prefix_n != row.prefix_n) old = NULL;
   if (removes(change->rule)) return remove_rule(m, v, out, change, old);

@@ -8,6 +8,7 @@
 #include "engine/clock/cluster_time.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/key_waits.h"
 #include "engine/conditional/long_write.h"
@@ -299,9 +300,16 @@ static bool breaks_lock(const void *state, const struct key_lock *l) {
   return linked_row(state, l) && !(l->flags & LOCK_LINKED && is_at_home(state, l));
 }
 
+int merge_check_not_shard(const dw_engine *e) {
+  if (!key_guard_of(e)) return DW_OK;
+  return dw_fail(DW_INVALID, "a shard cannot have links, merge rules or a cluster name. Use a cluster that is not a "
+                             "shard, or see 'dabbawal shard leave'");
+}
+
 int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
   m->trigger->loaded = false;
-  int rc = write_view_require_all_keys(v); /* more keys may be linked now */
+  int rc = merge_check_not_shard(m->engine);
+  if (rc == DW_OK) rc = write_view_require_all_keys(v); /* more keys may be linked now */
   if (rc == DW_OK) rc = write_view_await_matching(v, breaks_lock, &m->state);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
   if (rc == DW_OK) rc = recovery_note_owner(m, out);

@@ -8,6 +8,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/failover_safety.h"
 #include "engine/conditional/exclusive_writer.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/write_trigger.h"
 #include "engine/core/live_options.h"
@@ -88,6 +89,9 @@ static int check_empty(struct write_view *v, unsigned db) {
 /* A migration replaces all keys, and must not destroy a write that the cluster has acknowledged. */
 static int check_unused(struct write_view *v) {
   const dw_engine *e = write_view_engine(v);
+  if (key_guard_of(e))
+    return dw_fail(DW_INVALID, "a live migration needs a cluster that is not a shard. Migrate into one cluster, and "
+                               "run 'dabbawal shard init' after the cutover");
   if (engine_write_trigger(e)->in_use || engine_key_locks(e)->in_use)
     return dw_fail(DW_INVALID, "a migration needs a cluster without merge rules and prepared transactions");
   int rc = DW_OK;

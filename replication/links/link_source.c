@@ -206,7 +206,8 @@ static int start_keeping_records(struct link_source *s) {
                                 "this node belongs to another cluster (%s) than the one that the link has pulled from; "
                                 "if that is intended, run `dabbawal link replace`, or remove the link and add it again",
                                 s->summary.name));
-  int rc = permanent(s, compare_rules(s, NULL));
+  int rc = permanent(s, merge_check_not_shard(s->e));
+  if (rc == DW_OK) rc = permanent(s, compare_rules(s, NULL));
   if (rc || (rc = merge_check_existing_keys(s->e, link_merge_prefixes(&s->prefixes))))
     return rc == DW_INVALID ? permanent(s, rc) : rc;
   struct enable_write *w = malloc(sizeof *w);
