@@ -9,12 +9,14 @@
 #include "engine/commit/submit/write_user.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/swept.h"
+#include "engine/feed/moved.h"
 #include "engine/log_readers/position.h"
 
 int commit_changes_begin(struct commit_changes *x) {
   const struct commit_source *s = x->source;
   x->reader = changes_begin(s->batch.tag, s->commit.body, s->commit.body_bytes);
   x->stage = NEXT_CHANGE;
+  x->move_operation = move_operation_of(&s->commit);
   split_values_begin_commit(&x->split_values, s->at.lsn);
   return erasure_filter_any_purged(x->filter->erasures, s->at.lsn, &x->may_name_purged);
 }
@@ -255,11 +257,15 @@ static int describe_later_value(struct commit_changes *x, const dw_position *tak
   enum erasure_verdict verdict;
   int rc = erasure_filter_snapshot_key(x->filter->erasures, c->ns, c->key, taken->lsn, true, &verdict);
   if (rc || verdict != DATA_KEPT || x->verdict != DATA_KEPT) return rc ? rc : DW_NOT_FOUND;
-  rc = keyspace_get(&(struct keyspace){.snapshot = x->snapshot}, c->ns, c->key, &head, &x->fields);
+  const bool is_foreign = is_foreign_key(x->source->engine, c->key, taken->lsn);
+  rc = keyspace_get(
+      &(struct keyspace){.snapshot = x->snapshot, .shows_expired = key_guard_of(x->source->engine) != NULL}, c->ns,
+      c->key, &head, &x->fields);
   if (rc && rc != DW_NOT_FOUND) return rc;
   const bool is_string = rc == DW_OK && head.type == VALUE_BYTES;
   position_extend(&x->source->at, taken);
   describe_key(x, is_string ? DW_CHANGE_STRING : DW_CHANGE_DELETE, c->ns, c->key, is_string ? "set" : "del", out);
+  if (is_foreign) out->operation = is_string ? OPERATION_SLOT_IN : OPERATION_SLOT_OUT;
   out->flags |= DW_CHANGE_AHEAD;
   out->exact_at = taken->lsn;
   if (is_string) out->deadline_ms = head.deadline_ms, out->value = bytes_of(buf_slice(&x->fields));
@@ -325,6 +331,7 @@ static int next_change(struct commit_changes *x, dw_change *out) {
 int commit_changes_next(struct commit_changes *x, dw_change *out) {
   int rc;
   while ((rc = next_change(x, out)) == DW_OK && (rc = check_removal(x, out)) == DW_NOT_FOUND) continue;
+  if (rc == DW_OK && x->move_operation && *out->operation) out->operation = x->move_operation;
   return rc;
 }
 

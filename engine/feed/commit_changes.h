@@ -34,6 +34,7 @@ struct commit_changes {
   struct element_cursor cursor;
   enum erasure_verdict verdict; /* on the current change's key */
   bool may_name_purged;         /* the commit is older than a purged erasure */
+  const char *move_operation;   /* from move_operation_of */
   bool needs_elements;          /* they must come from the store */
   dw_change key;                /* the fields that all changes of the current collection share */
   struct buf fields;

@@ -109,6 +109,7 @@ static int find_start(dw_feed *f, const dw_feed_options *o) {
   *at = consumer.position;
   if (!consumer.snapshot && !(o->flags & SNAPSHOT_FLAGS)) return o->consumer ? DW_OK : log_position_now(e, at);
   f->stage = BEFORE_SNAPSHOT;
+  f->snapshot.engine = e;
   f->snapshot.with_expired = !f->snapshot_only;
   return log_position_snapshot(e, NULL, NULL, &f->snapshot.snapshot, at);
 }
@@ -206,7 +207,7 @@ static int next_in_snapshot(dw_feed *f) {
   }
   f->stage = f->snapshot_only ? ENDED : BETWEEN_COMMITS;
   update_position(f);
-  if (f->snapshot.omitted_linked_key) position_mark_incomplete(&f->position);
+  if (f->snapshot.is_incomplete) position_mark_incomplete(&f->position);
   snapshot_changes_free(&f->snapshot);
   return report(f, DW_CHANGE_SNAPSHOT_END);
 }

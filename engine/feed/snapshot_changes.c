@@ -2,6 +2,8 @@
 #include "engine/feed/snapshot_changes.h"
 
 #include "engine/core/engine.h"
+#include "engine/feed/moved.h"
+#include "engine/read/iterator.h"
 
 #define MAX_SKIPPED_KEYS 4096u /* in one call */
 
@@ -20,6 +22,7 @@ static int next_key(struct snapshot_changes *s, const struct feed_filter *f) {
     if (dw_iter_valid(s->it)) return DW_OK;
     const int rc = dw_iter_status(s->it);
     if (rc) return rc;
+    s->is_incomplete |= iter_has_hidden_keys(s->it);
     dw_iter_destroy(s->it);
     s->it = NULL;
   }
@@ -30,7 +33,7 @@ static int describe_key(struct snapshot_changes *s, struct slice key, dw_change 
   out->database = s->database;
   out->key = bytes_of(key);
   out->type = dw_iter_type(s->it);
-  out->operation = "snapshot";
+  out->operation = s->with_expired && is_foreign_key(s->engine, key, out->lsn) ? OPERATION_SLOT_IN : "snapshot";
   out->deadline_ms = dw_iter_deadline(s->it);
   if (out->type == DW_TYPE_STRING) {
     out->kind = DW_CHANGE_STRING;
@@ -67,7 +70,7 @@ int snapshot_changes_next(struct snapshot_changes *s, const struct feed_filter *
     const bool changes_follow = s->with_expired;
     if ((rc = erasure_filter_snapshot_key(f->erasures, ns, key, out->lsn, changes_follow, &verdict))) return rc;
     if (verdict == DATA_KEPT) return describe_key(s, key, out);
-    s->omitted_linked_key |= verdict == DATA_ERASED_UNLESS_STORED;
+    s->is_incomplete |= verdict == DATA_ERASED_UNLESS_STORED;
   }
   return DW_OK;
 }

@@ -8,12 +8,14 @@
 
 /* Zero-initialize the struct, and set the first fields. */
 struct snapshot_changes {
+  dw_engine *engine;
   dw_snapshot *snapshot; /* owned */
   /* Include expired keys that are not deleted yet. A commit after the snapshot may still change them, because the
    * primary's time is not exactly this node's. */
   bool with_expired;
-  /* A result: a linked key was omitted although it may keep values, which no later commit would deliver. */
-  bool omitted_linked_key;
+  /* A result: a key was omitted that no later commit would deliver. It is a linked key that may keep values, or a copy
+   * that this shard may serve later. */
+  bool is_incomplete;
   /* The rest is private. */
   unsigned database;
   dw_iter *it;

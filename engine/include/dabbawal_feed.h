@@ -99,7 +99,8 @@ typedef struct {
   dw_bytes key;
   dw_type type; /* of a deleted key it is known only if its last element was removed; otherwise DW_TYPE_STRING */
   /* A static string: "set", "del", "expired", "evicted", "flush", "snapshot", or the name of the Redis keyspace event,
-   * such as "hset". Empty for the kinds that have no key. */
+   * such as "hset". On a shard, "slot_in" and "slot_out" change its copy of a key that another shard serves. Empty for
+   * the kinds that have no key. */
   const char *operation;
   uint64_t deadline_ms; /* the key's expiry time since the Unix epoch, or 0 for none */
   dw_bytes value;

@@ -159,8 +159,9 @@ int position_check(const struct log_history *h, const dw_position *p, dw_dropped
   if (!position_is_in_cluster(p, &h->cluster))
     return dw_fail(DW_INVALID, "the feed position belongs to another cluster");
   if (position_horizon(p) == UINT64_MAX)
-    return dw_fail(DW_STALE, "the position is that of an export which omitted linked keys because of an erasure, and "
-                             "those keys may keep newer values; start again with a snapshot");
+    return dw_fail(DW_STALE,
+                   "the position is that of an export which omitted linked keys because of an erasure, or keys "
+                   "that were moving between shards; start again with a snapshot");
   size_t i = h->count;
   while (i && h->epochs[i - 1].epoch > p->epoch) i--;
   const struct epoch_record *r = i ? &h->epochs[i - 1] : NULL;

@@ -40,6 +40,7 @@ struct dw_iter {
   char *error;
   const struct key_guard *guard; /* may be NULL */
   dw_engine *e;                  /* set together with `guard` */
+  bool has_hidden_keys;
 };
 
 /* ---- ranges -------------------------------------------------------------------------------- */
@@ -90,6 +91,10 @@ int iter_use_guard(dw_iter *i, dw_engine *e) {
   i->e = e;
   i->guard = key_guard_of(e);
   return i->guard ? i->guard->check_scan(e) : DW_OK;
+}
+
+bool iter_has_hidden_keys(const dw_iter *i) {
+  return i->has_hidden_keys;
 }
 
 bool iter_needs_pieces(const dw_engine *e, uint8_t ns) {
@@ -235,8 +240,10 @@ static bool take_record(dw_iter *i) {
   struct value_head head;
   i->key = i->it->ops->iter_key(i->it, &i->klen);
   if (i->guard && !i->guard->shows(i->e, (struct slice){(const uint8_t *)i->key, i->klen},
-                                   (struct read_position){i->point.lsn, true}))
+                                   (struct read_position){i->point.lsn, true})) {
+    i->has_hidden_keys = true;
     return false;
+  }
   i->val = i->it->ops->iter_value(i->it, &i->vlen);
   i->deadline_ms = 0;
   i->type = VALUE_BYTES;

@@ -26,5 +26,6 @@ int engine_point_iter(struct engine_point *, uint8_t ns, const dw_range *, bool 
 bool engine_point_is_long(const struct engine_point *); /* true if it has a snapshot, and may wait for the disk */
 /* Makes the iterator skip the keys that the key guard hides, if there is one. Returns the guard's refusal. */
 int iter_use_guard(dw_iter *, dw_engine *);
+bool iter_has_hidden_keys(const dw_iter *); /* true once it has skipped such a key */
 
 #endif

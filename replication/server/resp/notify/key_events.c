@@ -7,6 +7,7 @@
 #include "engine/collections/changes.h"
 #include "engine/commit/submit/probe_write.h"
 #include "engine/expiry/swept.h"
+#include "engine/feed/moved.h"
 #include "replication/server/config/event_classes.h"
 #include "replication/server/resp/notify/string_command.h"
 
@@ -162,10 +163,10 @@ static void publish_delete(struct publisher *p, const struct change *c) {
   }
 }
 
-/* As in Redis, emptying a database has no event. */
+/* As in Redis, emptying a database has no event. Neither has a move between shards. */
 bool key_events_publish(struct channels *channels, uint32_t classes, const struct applied_commit *applied) {
-  if (!channels_want_events(channels, applied->originates_here)) return true;
   const struct wal_commit *commit = &applied->commit;
+  if (!channels_want_events(channels, applied->originates_here) || move_operation_of(commit)) return true;
   struct publisher p = {.channels = channels,
                         .classes = classes,
                         .commit = commit,
