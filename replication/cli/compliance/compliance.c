@@ -80,7 +80,10 @@ bool compliance_run(const struct diagnosis *d, const struct compliance_request *
   if (fine) {
     *complete = field_true(report, "complete");
     compliance_find_violations(d, report, r->max_key_age_ms, all);
-    findings_verdict(all, "The checks found no violation", &v);
+    findings_verdict(all,
+                     *field_text(report, "shard") ? "The checks found no violation on this shard"
+                                                  : "The checks found no violation",
+                     &v);
     *level = v.level;
     if (r->json) fine = print_json(report, all, &v);
     if (!r->json) compliance_print(stdout, report, all, &v);

@@ -30,6 +30,12 @@ static void print_copy(FILE *f, const cJSON *copy) {
 
 void compliance_print_residency(FILE *f, const cJSON *o) {
   const cJSON *one, *rules = field_list(o, "rules");
+  if (*field_text(o, "shard")) {
+    fputs("Shard\n", f);
+    line(f, "%s. Each shard has its own rules and copies, so the following is true only for this one.",
+         field_text(o, "shard"));
+    fputc('\n', f);
+  }
   fputs("Residency rules\n", f);
   if (!rules || !rules->child) line(f, "%s", rules ? "none" : NOT_CHECKED);
   cJSON_ArrayForEach(one, rules) {

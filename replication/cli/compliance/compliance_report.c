@@ -242,6 +242,23 @@ static bool add_nodes(cJSON *report, const struct diagnosis *d, const struct com
 
 /* ---- the report -------------------------------------------------------------------------------------- */
 
+/* Another shard has rules of its own, and its files may hold any key that it has ever served or copied. */
+static bool add_shards(cJSON *report, const cJSON *reply) {
+  const cJSON *one;
+  if (!*field_text(reply, "shard")) return true;
+  bool fine =
+      add_copy_of(report, "shard", reply, "shard") && add_copy_of(report, "other_shards", reply, "other_shards");
+  cJSON_ArrayForEach(one, field_list(reply, "other_shards")) {
+    const char *name = field_text(one, "name");
+    if (fine && field_true(one, "removed"))
+      fine = add_limit(report, "The removed shard %s. Its disks and archives may still hold keys.", name);
+    else if (fine)
+      fine = add_limit(report, "The shard %s, which may hold copies of this shard's keys. Run this report on %s too.",
+                       name, field_text(one, "addresses"));
+  }
+  return fine;
+}
+
 /* Replicated facts come from the primary, or else from the first node that has answered. */
 static bool add_replicated(cJSON *report, const struct diagnosis *d, const struct compliance_facts *facts) {
   const size_t leader = d->leader ? (size_t)(d->leader - d->node) : 0;
@@ -251,8 +268,9 @@ static bool add_replicated(cJSON *report, const struct diagnosis *d, const struc
   cJSON *erasures = cJSON_AddObjectToObject(report, "erasures");
   const cJSON *reported = field_object(status, "erasures");
   const double open = reported ? field_number(reported, "open") : 0;
-  return add_copy_of(report, "rules", reply, "rules") && add_copy_of(report, "users", reply, "users") &&
-         add_copy_of(report, "cluster_id", status, "cluster_id") && add_copy_of(report, "wall_ms", status, "wall_ms") &&
+  return add_shards(report, reply) && add_copy_of(report, "rules", reply, "rules") &&
+         add_copy_of(report, "users", reply, "users") && add_copy_of(report, "cluster_id", status, "cluster_id") &&
+         add_copy_of(report, "wall_ms", status, "wall_ms") &&
          (status ? cJSON_AddNumberToObject(erasures, "open", open) : cJSON_AddNullToObject(erasures, "open")) &&
          add_copy_of(erasures, "list", reported, "list") &&
          add_copy_of(erasures, "unpurged_nodes", reply, "unpurged_nodes") &&

@@ -2,6 +2,7 @@
 #include "replication/cli/compliance/compliance.h"
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/deployment.h"
 #include "replication/server/config/config.h"
 #include "wal/base/status.h"
 
@@ -16,6 +17,8 @@ static int print_list(const struct cli_call *c, const cJSON *all) {
   puts("\nNot checked\n  The followers, certificates, archives and refusals that only other nodes know. 'dabbawal "
        "doctor "
        "--compliance' asks all nodes.");
+  if (*field_text(all, "shard"))
+    puts("  The other shards, which may hold copies of the keys. Run this command there too.");
   return EXIT_OK;
 }
 
@@ -50,27 +53,91 @@ static const char *subject_of(const struct cli_call *c) {
   return NULL;
 }
 
-static int set_rule(struct cli_call *c) {
-  const char *prefix = subject_of(c), *regions = c->word[c->count - 1];
+/* ---- changes, which apply to all shards -------------------------------------------------------------- */
+
+struct change {
+  const struct cli_call *call;
+  const char *const *words;
+  const char *prefix, *regions; /* of a new rule; otherwise NULL */
+  size_t may_lack;              /* the number of further shards on which a removal may find nothing */
+};
+
+static int check_cluster(struct change *change, const char *node) {
   struct feed_nodes nodes;
-  if (!prefix) return EXIT_CONFIG;
-  if (feed_nodes_init(&nodes, c->word[0])) return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
-  int code = cli_result(c, feed_nodes_discover(&nodes, 0));
-  if (code == EXIT_OK) code = check_all_nodes(c->name, &nodes, prefix, regions);
-  if (code == EXIT_OK)
-    code = cli_result(c, feed_nodes_write(&nodes, 0, WORDS("DW.RESIDENCY", "SET", "PREFIX", prefix, regions)));
+  if (!change->regions) return EXIT_OK;
+  if (feed_nodes_init(&nodes, node)) return cli_fail(change->call->name, EXIT_CONFIG, "%s", dw_last_error());
+  int code = cli_result(change->call, feed_nodes_discover(&nodes, 0));
+  if (code == EXIT_OK) code = check_all_nodes(change->call->name, &nodes, change->prefix, change->regions);
   feed_nodes_free(&nodes);
+  return code;
+}
+
+static int change_cluster(struct change *change, const char *node) {
+  struct feed_nodes nodes;
+  if (feed_nodes_init(&nodes, node)) return cli_fail(change->call->name, EXIT_CONFIG, "%s", dw_last_error());
+  const int rc = feed_nodes_write(&nodes, 0, change->words);
+  feed_nodes_free(&nodes);
+  if (rc != DW_NOT_FOUND || !change->may_lack) return cli_result(change->call, rc);
+  change->may_lack--;
+  return EXIT_OK;
+}
+
+/* A shard that is added meanwhile may get keys from one that lacks the rule. */
+static int check_same_shards(const struct cli_call *c, const struct deployment *before) {
+  struct deployment *now;
+  int rc = deployment_look(c->word[0], &now);
+  if (rc == DW_OK && (!now || now->count + now->removed != before->count + before->removed))
+    rc = dw_fail(DW_CONFLICT, "the shards have changed meanwhile; run the command again");
+  deployment_free(now);
+  return cli_result(c, rc);
+}
+
+static int change_shards(struct change *change, const struct deployment *d) {
+  const char *command = change->call->name;
+  if (deployment_check_confirmed(d)) return cli_fail(command, EXIT_RUNTIME, "nothing was changed: %s", dw_last_error());
+  for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
+    if (check_cluster(change, s->primary))
+      return cli_fail(command, EXIT_RUNTIME, "nothing was changed, because of shard %s", s->entry.name);
+  change->may_lack = d->count - 1;
+  for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
+    if (change_cluster(change, s->primary))
+      return cli_fail(command, EXIT_RUNTIME, "the change has stopped at shard %s, so the shards may differ",
+                      s->entry.name);
+  for (size_t i = d->count; change->regions && i < d->count + d->removed; i++)
+    cli_wrong(command, "warning: the removed shard %s was not checked. Its disks and archives may still hold keys",
+              d->shards[i].entry.name);
+  return check_same_shards(change->call, d);
+}
+
+static int change_all(struct change *change) {
+  const struct cli_call *c = change->call;
+  struct feed_nodes nodes;
+  struct deployment *d;
+  if (feed_nodes_init(&nodes, c->word[0])) return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
+  int code = cli_result(c, deployment_look(c->word[0], &d));
+  if (code == EXIT_OK && !d) code = check_cluster(change, c->word[0]);
+  if (code == EXIT_OK) code = d ? change_shards(change, d) : change_cluster(change, c->word[0]);
+  deployment_free(d);
   if (code == EXIT_OK) puts("OK");
   return code;
 }
 
+static int set_rule(struct cli_call *c) {
+  const char *prefix = subject_of(c), *regions = c->word[c->count - 1];
+  if (!prefix) return EXIT_CONFIG;
+  return change_all(&(struct change){c, WORDS("DW.RESIDENCY", "SET", "PREFIX", prefix, regions), prefix, regions, 0});
+}
+
 static int remove_rule(struct cli_call *c) {
   const char *name = subject_of(c);
-  return name ? cli_change(c, WORDS("DW.RESIDENCY", "REMOVE", flag.archive ? "ARCHIVE" : "PREFIX", name)) : EXIT_CONFIG;
+  if (!name) return EXIT_CONFIG;
+  return change_all(
+      &(struct change){.call = c, .words = WORDS("DW.RESIDENCY", "REMOVE", flag.archive ? "ARCHIVE" : "PREFIX", name)});
 }
 
 static int declare_archive(struct cli_call *c) {
-  return cli_change(c, WORDS("DW.RESIDENCY", "SET", "ARCHIVE", c->word[1], c->word[2]));
+  return change_all(
+      &(struct change){.call = c, .words = WORDS("DW.RESIDENCY", "SET", "ARCHIVE", c->word[1], c->word[2])});
 }
 
 /* clang-format off */
@@ -81,13 +148,15 @@ cli_table cli_residency = {
   {"residency", "set", "NODE PREFIX REGION[,REGION...]\nNODE --cluster REGION[,REGION...]",
    2, 3, set_rule, CLI_ACTS | CLI_DIALS, "keep keys in permitted regions",
    "Creates or replaces the rule for the keys that begin with PREFIX. Nodes then send those keys only to followers, "
-   "links, feeds and archives in these regions. The rule is refused if an existing copy violates it.\n"
+   "links, feeds and archives in these regions. The rule is refused if an existing copy violates it. "
+   "On a shard, `set`, `remove` and `archive` change all shards.\n"
    "A node's own --region option does not count. Confirm a member's region with `dabbawal member set NODE MEMBER "
    "confirmed-region=NAME`, put it in a certificate with `dabbawal certs node|client --region NAME`, and declare an "
    "archive's region with `dabbawal residency archive`. See docs/operations/security/residency.md.",
    FLAGS(SWITCH("--cluster", flag.cluster, "the rule covers all keys")), .family = &family},
   {"residency", "list", "NODE", 1, 1, list, CLI_ACTS | CLI_DIALS, "list the residency rules and the copies of the data",
-   "Lists the rules, and the copies that NODE knows, with their regions. Ask the primary to see all members.",
+   "Lists the rules, and the copies that NODE knows, with their regions. Ask the primary to see all members. "
+   "On a shard, it lists only that shard.",
    FLAGS(SWITCH("--json", flag.json, "print the rules and copies as JSON"))},
   {"residency", "remove", "NODE PREFIX\nNODE --cluster\nNODE --archive URL", 1, 2, remove_rule, CLI_ACTS | CLI_DIALS,
    "remove a residency rule or an archive's declaration",

@@ -238,13 +238,19 @@ int deployment_check_reachable(const struct deployment *d) {
   return DW_OK;
 }
 
-int deployment_check_complete(const struct deployment *d) {
+int deployment_check_confirmed(const struct deployment *d) {
   const int rc = deployment_check_reachable(d);
   if (rc) return rc;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
     if (!s->is_confirmed)
       return dw_fail(DW_INVALID, "shard %s at %s is not confirmed; see dabbawal shard confirm --help", s->entry.name,
                      s->primary);
+  return DW_OK;
+}
+
+int deployment_check_complete(const struct deployment *d) {
+  const int rc = deployment_check_confirmed(d);
+  if (rc) return rc;
   const unsigned unserved = deployment_slots(d, DEPLOYMENT_NOBODY, NULL);
   return unserved ? dw_fail(DW_CONFLICT, "no shard serves %u of the slots now; see dabbawal shard status", unserved)
                   : DW_OK;

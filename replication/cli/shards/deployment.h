@@ -39,12 +39,14 @@ int deployment_look_from(const char *const *nodes, size_t count, struct deployme
 void deployment_free(struct deployment *); /* accepts NULL */
 
 struct deployed_shard *deployment_find(struct deployment *, const char *name); /* also a removed one; NULL: none */
-/* Returns the number of slots that the shard at this index serves, or that DEPLOYMENT_NOBODY does. `out` may be NULL. */
+/* Returns the number of slots that the shard at this index serves, or that DEPLOYMENT_NOBODY does. `out` may be NULL.
+ */
 unsigned deployment_slots(const struct deployment *, size_t shard, struct slot_set *out);
 
 /* These return DW_OK, or an error whose message names the shard or the slots. */
 int deployment_check_reachable(const struct deployment *); /* the error of the first unreachable shard */
-/* Also requires that all shards are confirmed (DW_INVALID), and that each slot is served (DW_CONFLICT). */
+int deployment_check_confirmed(const struct deployment *); /* also requires that all are confirmed (DW_INVALID) */
+/* Also requires that each slot is served (DW_CONFLICT). */
 int deployment_check_complete(const struct deployment *);
 /* Also requires that no move is planned or in progress (DW_CONFLICT). */
 int deployment_check_settled(const struct deployment *);

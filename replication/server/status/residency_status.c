@@ -2,8 +2,10 @@
 #include "replication/server/status/residency_status.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "engine/residency/residency.h"
+#include "engine/shard/shard.h"
 #include "replication/node/residency/residency_calls.h"
 #include "wal/base/status.h"
 
@@ -48,10 +50,33 @@ static int add_contact(void *list, const struct node_contact *c) {
   return added ? DW_OK : dw_fail_nomem(sizeof *o);
 }
 
+static bool add_other_shards(cJSON *list, const struct shard_map *map) {
+  bool added = true;
+  for (unsigned i = 0; added && i < map->count; i++) {
+    if (i == map->self) continue;
+    cJSON *o = json_append_object(list);
+    added = json_text(o, "name", map->shards[i].name) && json_text(o, "addresses", map->shards[i].addresses) &&
+            json_bool(o, "removed", map->shards[i].is_removed);
+  }
+  return added;
+}
+
+static int add_shards(cJSON *o, dw_engine *e) {
+  if (!shard_in_use(e)) return DW_OK;
+  struct shard_map *map = shard_map_create();
+  if (!map) return DW_NO_MEMORY;
+  shard_map_copy(e, map);
+  const bool added = map->count < 2 || (json_text(o, "shard", map->shards[map->self].name) &&
+                                        add_other_shards(cJSON_AddArrayToObject(o, "other_shards"), map));
+  free(map);
+  return added ? DW_OK : dw_fail_nomem(sizeof *o);
+}
+
 int residency_json_fill(cJSON *o, dw_engine *e) {
   cJSON *rules = cJSON_AddArrayToObject(o, "rules"), *copies = cJSON_AddArrayToObject(o, "copies");
   cJSON *contacts = cJSON_AddArrayToObject(o, "contacts");
   int rc = rules && copies && contacts ? add_rules(rules, e) : dw_fail_nomem(sizeof *o);
+  if (rc == DW_OK) rc = add_shards(o, e);
   if (rc == DW_OK) rc = residency_visit_contacts(e, add_contact, contacts);
   return rc ? rc : dw_residency_copies(e, add_copy, copies);
 }

@@ -5,7 +5,8 @@
 #include "dabbawal.h"
 #include "replication/server/status/field_table.h"
 
-/* Adds the arrays "rules" and "copies" to an object. Reads the disk. Errors: those of dw_residency_copies. */
+/* Adds the arrays "rules" and "copies" to an object. A shard that knows of others adds "shard" and "other_shards".
+ * Reads the disk. Errors: those of dw_residency_copies. */
 int residency_json_fill(cJSON *, dw_engine *);
 
 struct residency_status {
