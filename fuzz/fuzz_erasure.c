@@ -3,6 +3,7 @@
 #include "engine/erasure/progress.h"
 #include "fuzz/support/fuzz.h"
 #include "replication/archive/log/archive_erasures.h"
+#include "replication/cli/shards/erasure_parts.h"
 
 static int put(struct bucket *b, const char *name, const void *data, size_t n) {
   (void)b, (void)data, (void)n;
@@ -42,6 +43,17 @@ static void check_roster(const uint8_t *data, size_t size) {
   buf_free(&out);
 }
 
+static void check_parts(const uint8_t *data, size_t size) {
+  static struct erasure_parts parts;
+  static char text[ERASURE_PARTS_TEXT_BYTES], again[ERASURE_PARTS_TEXT_BYTES];
+  if (!size || size >= sizeof text) return;
+  memcpy(text, data, size);
+  text[size] = 0;
+  if (erasure_parts_parse(text, &parts) != DW_OK) return;
+  erasure_parts_format(&parts, again);
+  CHECK(strcmp(text, again) == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct erasure r, again, *found;
   struct erasure_set set = {0};
@@ -49,6 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   uint8_t first[ERASURE_RECORD_MAX_BYTES], second[ERASURE_RECORD_MAX_BYTES];
   import_page(data, size);
   check_roster(data, size);
+  check_parts(data, size);
   if (erasure_decode(data, size, &r) != DW_OK) return 0;
   const size_t n = erasure_encode(&r, first);
   CHECK(n <= size && erasure_decode(first, n, &again) == DW_OK);

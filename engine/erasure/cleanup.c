@@ -3,14 +3,17 @@
 #include "engine/collections/encoding.h"
 #include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
+#include "engine/erasure/shards.h"
 #include "engine/collections/peek.h"
 #include "engine/expiry/ttl.h"
 #include "engine/format/features.h"
 #include "engine/merge/state.h"
 #include "engine/prepared/prepared.h"
+#include "engine/shard/shard.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/minmax.h"
@@ -22,15 +25,24 @@ static int decide_queued(void *arg, struct write_view *v, dw_batch *out) {
   struct cleanup *c = arg;
   struct slice key;
   int rc = out->tag ? DW_OK : write_view_require_format_2(v);
+  write_view_skip_guard(v);
   for (struct slice rest = buf_slice(&c->queued); rc == DW_OK && take_bytes(&rest, &key);)
     rc = c->decide(c, v, out, key);
+  if (rc == DW_OK && out->ops && ns_is_database(c->ns)) rc = shard_restart_moves(v);
   return rc || !c->finish ? rc : c->finish(v, out);
+}
+
+static int note_result(struct cleanup *c, int rc) {
+  c->may_have_written |= rc == DW_OK || dw_error()->in_doubt;
+  return rc;
 }
 
 int cleanup_flush(struct cleanup *c) {
   const struct conditional_write write = {decide_queued, c};
-  const int rc = c->queued_count ? conditional_write(c->e, c->options, NULL, &write, NULL) : DW_OK;
-  c->may_have_written |= c->queued_count && (rc == DW_OK || dw_error()->in_doubt);
+  if (!c->queued_count) return DW_OK;
+  const bool may_have_copies = shard_in_use(c->e) && ns_is_database(c->ns) && !c->restoring;
+  int rc = may_have_copies ? note_result(c, erasure_delete_copies(c)) : DW_OK;
+  if (rc == DW_OK) rc = note_result(c, conditional_write(c->e, c->options, NULL, &write, NULL));
   c->queued_cost = c->queued.len = c->queued_count = 0;
   return rc;
 }

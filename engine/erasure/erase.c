@@ -4,6 +4,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/failover_safety.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
@@ -11,7 +12,9 @@
 #include "engine/core/store_ref.h"
 #include "engine/erasure/id_list.h"
 #include "engine/erasure/internal.h"
+#include "engine/erasure/shards.h"
 #include "engine/format/features.h"
+#include "engine/shard/shard.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -257,7 +260,7 @@ int dw_erasure_kept_keys(dw_engine *e, const char *id, uint64_t *count) {
 struct request {
   struct cleanup deletes;      /* must be first */
   struct slice name, scanning; /* the second is the prefix of the current scan */
-  bool prefix;
+  bool prefix, shard_only;
   bool unprotected;             /* an unknown peer can be promoted without the record */
   struct awaited_commit commit; /* of the record; its LSN is 0 unless it was logged */
   unsigned passes;              /* the finished passes over the keys */
@@ -275,9 +278,17 @@ static int visit_key(void *arg, struct slice key, struct slice value) {
   struct request *q = arg;
   (void)value;
   if (!q->prefix && key.n > q->scanning.n) return DW_NOT_FOUND;
-  q->record.keys += !q->passes;
+  q->record.keys += !q->passes && !erasure_key_is_copy(q->deletes.e, key);
   const int rc = linked_make_room(&q->deletes, key);
   return rc ? rc : cleanup_queue(&q->deletes, key);
+}
+
+/* erasure_delete_copies has usually deleted a copy already. */
+static int decide_key(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice key) {
+  const int rc = erasure_key_is_copy(c->e, key)
+                     ? write_view_get_expired(v, c->ns, key.data, key.n, write_view_ignore_value, NULL)
+                     : DW_OK;
+  return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : cleanup_decide_delete(c, v, out, key);
 }
 
 /* A prepared transaction may hold a value for a key that does not exist yet, which no delete would wait for. */
@@ -328,12 +339,13 @@ struct late_keys {
   int rc;
 };
 
-/* Returns true if the commit is full. */
+/* Returns true if the commit is full, or if the key is a copy, whose delete needs a commit of its own. */
 static bool delete_late_key(void *arg, const struct logged_op *op) {
   struct late_keys *l = arg;
   const struct slice key = {op->key + 1, op->klen - 1};
   if (l->rc || op->to || !ns_is_database(op->key[0]) || !covers(l->q, key)) return false;
   const int rc = write_view_get_expired(l->v, op->key[0], key.data, key.n, write_view_ignore_value, NULL);
+  if (rc == DW_OK && erasure_key_is_copy(l->q->deletes.e, key)) return true;
   if (rc != DW_NOT_FOUND) l->rc = rc ? rc : batch_delete_in(l->out, op->key[0], key.data, key.n);
   return !l->rc && l->out->body.len > LATE_DELETES_BYTES;
 }
@@ -360,7 +372,10 @@ static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   q->commit.epoch = write_view_epoch(v);
   q->commit.copies = failover_safe_copies(q->deletes.e);
   q->unprotected = unknown_peer_can_take_over(q->deletes.e, v);
-  int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
+  write_view_skip_guard(v);
+  int rc = q->shard_only ? DW_OK : erasure_check_only_shard(q->deletes.e);
+  if (rc == DW_OK) rc = shard_restart_moves(v);
+  if (rc == DW_OK) rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
   if (rc == DW_OK && memcmp(s.secret, none, sizeof none) != 0) memcpy(q->record.secret, s.secret, sizeof s.secret);
   if (rc == DW_OK) rc = erasure_set_name(&q->record, q->name.data, q->name.n, q->prefix);
   if (rc == DW_OK) rc = linked_describe(v, out, q->name, &q->record);
@@ -400,7 +415,8 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   dw_write_options options = given ? *given : (dw_write_options){0};
   options.durability = DW_DURABILITY_DISK;
   if (engine_role(e) != DW_PRIMARY) return dw_fail(DW_READ_ONLY, "this node is not the primary: erase on the primary");
-  int rc = cipher_load();
+  int rc = q->shard_only ? DW_OK : erasure_check_only_shard(e);
+  if (rc == DW_OK) rc = cipher_load();
   if (rc == DW_OK) rc = env->ops->random(env, &q->record.id, sizeof q->record.id);
   if (rc == DW_OK) rc = env->ops->random(env, q->record.secret, sizeof q->record.secret);
   if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);
@@ -429,12 +445,14 @@ int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t k
   CANCEL_GUARD;
   if (!e || (klen && !key)) return dw_fail_null("dw_erase", e ? "the key" : "the engine");
   if (engine_ours(e)) return DW_INVALID;
-  if (flags & ~DW_ERASE_PREFIX) return dw_fail(DW_INVALID, "dw_erase: unknown flags 0x%x", flags);
-  if (!klen && flags) return dw_fail(DW_INVALID, "nothing was erased: an empty prefix would match every key");
+  if (flags & ~(DW_ERASE_PREFIX | DW_ERASE_SHARD)) return dw_fail(DW_INVALID, "dw_erase: unknown flags 0x%x", flags);
+  if (!klen && flags & DW_ERASE_PREFIX)
+    return dw_fail(DW_INVALID, "nothing was erased: an empty prefix would match every key");
   if (batch_check_key(key, klen)) return DW_INVALID;
-  struct request q = {.deletes = {.e = e, .options = wo, .decide = cleanup_decide_delete},
+  struct request q = {.deletes = {.e = e, .options = wo, .decide = decide_key},
                       .name = {key, klen},
-                      .prefix = flags != 0,
+                      .prefix = flags & DW_ERASE_PREFIX,
+                      .shard_only = flags & DW_ERASE_SHARD,
                       .record = {.stage = ERASURE_DELETED}};
   const unsigned call = engine_call_begin(e);
   const int rc = explain_outcome(erase(e, wo, &q), &q);

@@ -142,7 +142,8 @@ static int add_extension(struct stripping *s, const struct wal_commit *commit) {
   struct wal_ext item;
   int rc = increments->len ? batch_extend(&s->out, EXT_ADDED, increments->data, increments->len) : DW_OK;
   for (size_t at = 0; rc == DW_OK && commit->ext && commit_next_ext(commit, &at, &item) == DW_OK;)
-    if (item.type == EXT_USER || item.type == EXT_SWEPT || item.type == EXT_DERIVED)
+    if (item.type == EXT_USER || item.type == EXT_SWEPT || item.type == EXT_DERIVED || item.type == EXT_MOVED_IN ||
+        item.type == EXT_MOVED_OUT)
       rc = batch_extend(&s->out, item.type, item.val, item.n);
   return rc;
 }

@@ -12,6 +12,9 @@ extern "C" {
 
 #define DW_ERASURE_ID_BYTES 33 /* 32 hex digits and a NUL */
 #define DW_ERASE_PREFIX 1u     /* a flag of dw_erase */
+/* A flag of dw_erase: erase only this shard's copies of the keys. Other shards may have copies too, so a shard that
+ * knows of others refuses an erasure without it. `dabbawal erase` covers all shards. */
+#define DW_ERASE_SHARD 2u
 
 typedef enum dw_erasure_state {
   DW_ERASURE_DELETING = 0, /* the primary is deleting other records that hold the keys or their values */
@@ -40,8 +43,8 @@ typedef struct dw_erasure {
  * may be deleted: call it again. If out->lsn is then not 0, the erasure is in doubt: it is logged and continues, but
  * a failover can undo it until it is complete. That is also the result, with DW_TIMEOUT, if the replication mode lets
  * writes continue without the followers that a failover could choose, and they are not connected or time out.
- * Errors: DW_INVALID (an empty key or prefix, or an unknown flag), DW_UNSUPPORTED (a node is too old, or OpenSSL is
- * missing), DW_NOT_HOME, and those of dw_write. */
+ * Errors: DW_INVALID (an empty key or prefix, an unknown flag, or see DW_ERASE_SHARD), DW_UNSUPPORTED (a node is too
+ * old, or OpenSSL is missing), DW_NOT_HOME, and those of dw_write. */
 DW_API int dw_erase(dw_engine *, const dw_write_options *, const void *key, size_t klen, unsigned flags,
                     dw_erasure *out);
 

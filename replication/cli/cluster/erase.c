@@ -1,4 +1,5 @@
 /* `dabbawal erase` and `dabbawal erasure`, through DW.ERASE. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "dabbawal_erasure.h"
@@ -6,9 +7,11 @@
 #include "replication/cli/cli.h"
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/erasure_parts.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/service/clock.h"
@@ -17,6 +20,7 @@
 #define ERASE_MS 3600000u /* a prefix may have many keys */
 #define ASK_MS 120000u    /* the node may have to list its archive */
 #define POLL_MS 250u
+#define ROUNDS_MAX 8u /* over all shards */
 
 /* The caller deletes *out. If the reply is "INDOUBT lsn=N id=ID", the id goes to in_doubt, which may be NULL. */
 static int ask(const char *node, unsigned timeout_ms, const char *const *words, cJSON **out,
@@ -48,6 +52,7 @@ static void print_time(const cJSON *o, const char *field, const char *before) {
 static void print_erasure(const cJSON *r) {
   print_field(r, "id", "", "");
   print_field(r, "state", "  ", "");
+  print_field(r, "shard", " on shard ", "");
   if (field_true(r, "remote")) printf("  from a linked cluster");
   if (!field_true(r, "remote") || field_number(r, "keys") > 0)
     printf("  %.0f key%s", field_number(r, "keys"),
@@ -146,17 +151,32 @@ static bool check_policy(const char *command) {
          cli_wrong(command, "--keep: %s", dw_last_error());
 }
 
+static int ask_status(const char *node, const char *id, cJSON **r) {
+  return ask(node, ASK_MS, WORDS("DW.ERASE", "STATUS", id, flag.keep ? "KEEP" : NULL, flag.keep), r, NULL);
+}
+
+static void print_status(const cJSON *r) {
+  print_erasure(r);
+  print_backups(r);
+  print_unchecked(r);
+}
+
+static void print_caveat(void) {
+  puts("Backups and exports that were made elsewhere may still hold the keys. 'dabbawal backup URL' stores the "
+       "erasure in another archive, so that its restores apply it.");
+}
+
 static int report(const struct cli_call *c, const char *node, const char *id) {
   cJSON *r;
-  const int rc = ask(node, ASK_MS, WORDS("DW.ERASE", "STATUS", id, flag.keep ? "KEEP" : NULL, flag.keep), &r, NULL);
+  const int rc = ask_status(node, id, &r);
   if (rc) return cli_result(c, rc);
   const int code = flag.json ? cli_print_json(c, r) : EXIT_OK;
   if (!flag.json) {
-    print_erasure(r);
-    print_backups(r);
-    print_unchecked(r);
-    puts("Backups and exports that were made elsewhere may still hold the keys. 'dabbawal backup URL' stores the "
-         "erasure in another archive, so that its restores apply it.");
+    print_status(r);
+    if (*field_text(r, "shard"))
+      puts("Not checked: the other shards, which may still hold the keys. The id that 'dabbawal erase' prints covers "
+           "all of them.");
+    print_caveat();
   }
   cJSON_Delete(r);
   return code;
@@ -184,21 +204,140 @@ static int await_completion(const char *node, const char *id) {
   return DW_OK;
 }
 
-static void warn_if_unexpected(const char *name, bool prefix, const cJSON *started) {
+static void warn_if_unexpected(const char *name, bool prefix, bool found_none) {
   if (strpbrk(name, "*?["))
     fprintf(stderr, "warning: the %s is not a pattern, so *, ? and [ match only themselves\n",
             prefix ? "prefix" : "key");
-  if (started && !(field_number(started, "keys") > 0))
-    fputs("warning: no existing key matched; only keys that were deleted earlier are purged\n", stderr);
+  if (found_none) fputs("warning: no existing key matched; only keys that were deleted earlier are purged\n", stderr);
 }
 
-static int erase(struct cli_call *c) {
+/* ---- several shards ---------------------------------------------------------------------------------- */
+
+/* Sets *d to NULL if there has never been a second shard. If the node does not answer, the command for one cluster says
+ * so. That is safe, because one of several shards refuses its erasure. */
+static void look_for_shards(const char *node, struct deployment **d) {
+  if (deployment_look(node, d) || !*d || (*d)->count + (*d)->removed > 1) return;
+  deployment_free(*d);
+  *d = NULL;
+}
+
+/* Returns the state of the part that is furthest behind. */
+static const char *state_of_all(const cJSON *r) {
+  static const char *const open[] = {"deleting", "purging", "purged"};
+  if (cJSON_GetArraySize(field_list(r, "uncovered_shards"))) return "partial";
+  for (size_t i = 0; i < sizeof open / sizeof *open; i++)
+    if (field_find(r, "shards", "state", open[i])) return open[i];
+  return "complete";
+}
+
+static int add_shard(cJSON *r, const struct deployed_shard *s, const struct erasure_part *part) {
+  cJSON *one = NULL;
+  const char *list = s->entry.is_removed ? "removed_shards" : part ? "shards" : "uncovered_shards";
+  if (s->entry.is_removed || !part) {
+    one = json_append_object(cJSON_GetObjectItem(r, list));
+    return json_text(one, "shard", s->entry.name) ? DW_OK : dw_fail_nomem(sizeof *one);
+  }
+  const int rc = ask_status(s->primary, part->id, &one);
+  if (rc) return dw_fail_prefix(rc, "shard %s", s->entry.name);
+  (void)cJSON_AddItemToArray(cJSON_GetObjectItem(r, list), one);
+  return DW_OK;
+}
+
+static int describe_parts(struct deployment *d, const struct erasure_parts *parts, cJSON *r) {
+  char id[ERASURE_PARTS_TEXT_BYTES];
+  erasure_parts_format(parts, id);
+  for (size_t i = 0; i < parts->count; i++)
+    if (!deployment_find(d, parts->at[i].shard))
+      return dw_fail(DW_INVALID, "the deployment has no shard %s", parts->at[i].shard);
+  const bool added = json_text(r, "id", id) && cJSON_AddArrayToObject(r, "shards") &&
+                     cJSON_AddArrayToObject(r, "uncovered_shards") && cJSON_AddArrayToObject(r, "removed_shards");
+  int rc = added ? deployment_check_confirmed(d) : dw_fail_nomem(sizeof *r);
+  for (const struct deployed_shard *s = d->shards; rc == DW_OK && s < d->shards + d->count + d->removed; s++)
+    rc = add_shard(r, s, erasure_parts_find(parts, s->entry.name));
+  return rc || json_text(r, "state", state_of_all(r)) ? rc : dw_fail_nomem(sizeof *r);
+}
+
+static void print_parts(const cJSON *r) {
+  const cJSON *one;
+  printf("%s  %s\n", field_text(r, "id"), field_text(r, "state"));
+  cJSON_ArrayForEach(one, field_list(r, "uncovered_shards")) {
+    print_field(one, "shard", "  not covered: shard ",
+                " may hold the keys, unless it was added after the erasure. If in doubt, erase again\n");
+  }
+  cJSON_ArrayForEach(one, field_list(r, "removed_shards")) {
+    print_field(one, "shard", "  not checked: shard ",
+                " was removed. Its disks and archives may still hold the keys\n");
+  }
+  cJSON_ArrayForEach(one, field_list(r, "shards")) {
+    putchar('\n');
+    print_status(one);
+  }
+  putchar('\n');
+  print_caveat();
+}
+
+static int report_parts(const struct cli_call *c, struct deployment *d, const struct erasure_parts *parts) {
+  cJSON *r = cJSON_CreateObject();
+  int code = cli_result(c, describe_parts(d, parts, r));
+  if (code == EXIT_OK && flag.json) code = cli_print_json(c, r);
+  if (code == EXIT_OK && !flag.json) print_parts(r);
+  cJSON_Delete(r);
+  return code;
+}
+
+/* A part that is in doubt is an error, because a failover could bring its keys back and move them on. */
+static int erase_on_shard(const struct deployed_shard *s, const char *name, struct erasure_parts *parts, bool *found) {
+  cJSON *started;
+  int rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", flag.prefix ? "PREFIX" : "KEY", name, "SHARD"), &started, NULL);
+  if (rc == DW_OK)
+    rc = erasure_parts_set(parts, s->entry.name, field_text(started, "id"),
+                           strtoull(field_id(started, "lsn"), NULL, 10));
+  *found |= field_number(started, "keys") > 0;
+  cJSON_Delete(started);
+  return rc ? dw_fail_prefix(rc, "shard %s", s->entry.name) : DW_OK;
+}
+
+/* A move can bring the keys to a shard that is erased already, so the rounds end only when a new look finds none. */
+static int erase_on_all(const char *node, struct deployment **d, const char *name, struct erasure_parts *parts,
+                        bool *found) {
+  for (unsigned round = 0;; round++) {
+    bool erased = false;
+    int rc = *d ? deployment_check_confirmed(*d) : dw_fail(DW_INVALID, "%s is no longer a shard", node);
+    for (size_t i = 0; rc == DW_OK && i < (*d)->count; i++) {
+      if (!erasure_parts_miss(parts, &(*d)->shards[i])) continue;
+      erased = true;
+      rc = round < ROUNDS_MAX ? erase_on_shard(&(*d)->shards[i], name, parts, found)
+                              : dw_fail(DW_CONFLICT, "moves begin faster than the shards can erase; cancel them first");
+    }
+    if (rc || !erased) return rc;
+    deployment_free(*d);
+    if ((rc = deployment_look(node, d))) return rc;
+  }
+}
+
+static int erase_deployment(const struct cli_call *c, struct deployment **d, const char *name) {
+  struct erasure_parts parts = {0};
+  char id[ERASURE_PARTS_TEXT_BYTES];
+  bool found = false;
+  int rc = deployment_check_confirmed(*d);
+  if (rc) return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: %s", dw_last_error());
+  if (erase_on_all(c->word[0], d, name, &parts, &found))
+    return cli_fail("erase", EXIT_RUNTIME, "%s. The erasure may not cover all shards, so run it again",
+                    dw_last_error());
+  warn_if_unexpected(name, flag.prefix != NULL, !found);
+  erasure_parts_format(&parts, id);
+  for (const struct deployed_shard *s = (*d)->shards; flag.wait && rc == DW_OK && s < (*d)->shards + (*d)->count; s++)
+    rc = await_completion(s->primary, erasure_parts_find(&parts, s->entry.name)->id);
+  if (rc)
+    return cli_fail("erase", EXIT_RUNTIME, "the erasure %s continues, but cannot be watched: %s", id, dw_last_error());
+  return report_parts(c, *d, &parts);
+}
+
+/* ---- the commands ------------------------------------------------------------------------------------ */
+
+static int erase_cluster(const struct cli_call *c, const char *name) {
   struct feed_nodes nodes;
   cJSON *started = NULL;
-  if (!check_policy("erase")) return EXIT_CONFIG;
-  if ((c->count == 2) == (flag.prefix != NULL)) return cli_fail("erase", EXIT_CONFIG, "give either a key or --prefix");
-  const char *name = flag.prefix ? flag.prefix : c->word[1];
-  if (!*name) return cli_fail("erase", EXIT_CONFIG, "nothing was erased: the key or prefix must not be empty");
   if (feed_nodes_init(&nodes, c->word[0])) return cli_fail("erase", EXIT_CONFIG, "%s", dw_last_error());
   int rc = feed_nodes_discover(&nodes, 0);
   feed_nodes_free(&nodes);
@@ -218,12 +357,24 @@ static int erase(struct cli_call *c) {
     fprintf(stderr, "warning: %s\n", dw_last_error());
   else
     snprintf(id, sizeof id, "%.32s", field_text(started, "id"));
-  warn_if_unexpected(name, flag.prefix != NULL, started);
+  warn_if_unexpected(name, flag.prefix != NULL, started && !(field_number(started, "keys") > 0));
   const int code = flag.wait && await_completion(primary, id)
                        ? cli_fail("erase", EXIT_RUNTIME, "the erasure %.32s continues, but cannot be watched: %s", id,
                                   dw_last_error())
                        : report(c, primary, id);
   cJSON_Delete(started);
+  return code;
+}
+
+static int erase(struct cli_call *c) {
+  struct deployment *d;
+  if (!check_policy("erase")) return EXIT_CONFIG;
+  if ((c->count == 2) == (flag.prefix != NULL)) return cli_fail("erase", EXIT_CONFIG, "give either a key or --prefix");
+  const char *name = flag.prefix ? flag.prefix : c->word[1];
+  if (!*name) return cli_fail("erase", EXIT_CONFIG, "nothing was erased: the key or prefix must not be empty");
+  look_for_shards(c->word[0], &d);
+  const int code = d ? erase_deployment(c, &d, name) : erase_cluster(c, name);
+  deployment_free(d);
   return code;
 }
 
@@ -243,7 +394,16 @@ static int list(struct cli_call *c) {
 }
 
 static int status(struct cli_call *c) {
-  return check_policy(c->name) && cli_address(c, c->word[0]) ? report(c, c->address, c->word[1]) : EXIT_CONFIG;
+  struct erasure_parts parts;
+  struct deployment *d;
+  if (!check_policy(c->name)) return EXIT_CONFIG;
+  if (!strchr(c->word[1], '=')) return cli_address(c, c->word[0]) ? report(c, c->address, c->word[1]) : EXIT_CONFIG;
+  if (erasure_parts_parse(c->word[1], &parts)) return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
+  int rc = deployment_look(c->word[0], &d);
+  if (rc == DW_OK && !d) rc = dw_fail(DW_INVALID, "%s is not a shard; give only the ID of its own part", c->word[0]);
+  const int code = d ? report_parts(c, d, &parts) : cli_result(c, rc);
+  deployment_free(d);
+  return code;
 }
 
 /* clang-format off */
@@ -252,7 +412,7 @@ cli_table cli_erase = {
    "delete keys, and remove them from all nodes' files",
    "Deletes the key, or all keys with the prefix, in all databases, and prints how many there were. The nodes of this "
    "cluster and of linked clusters then remove them from their stores and logs. This cannot be undone, not even by a "
-   "restore. NODE is any node; the command finds the primary. See docs/operations/security/erasure.md.",
+   "restore. NODE is any node; the command finds the primary. On a shard, it erases on all shards, and prints an id that lists their parts. See docs/operations/security/erasure.md.",
    FLAGS(OPTION("--prefix", "PREFIX", flag.prefix, "erase all keys that begin with this; it is not a pattern"),
          SWITCH("--wait", flag.wait, "wait until the erasure is complete"),
          OPTION("--keep", "POLICY", flag.keep, "your retention policy, to show until when backups hold the keys"),
@@ -263,10 +423,10 @@ static const struct cli_family family = {.summary = "show the progress of erasur
 cli_table cli_erasure = {
   {"erasure", "list", "NODE", 1, 1, list, CLI_DIALS, "list the erasures, and what the open ones wait for",
    "Lists the erasures, the open ones first. The primary knows which nodes have not finished; a follower knows only "
-   "its own part.",
+   "its own part. On a shard, it lists only that shard's parts.",
    FLAGS(SWITCH("--json", flag.json, "print the erasures as JSON")), .family = &family},
   {"erasure", "status", "NODE ID", 2, 2, status, CLI_DIALS, "show an erasure, and the backups that hold its keys",
-   "Shows one erasure, and the copies in the archive of NODE that may still hold its keys.",
+   "Shows one erasure, and the copies in the archive of NODE that may still hold its keys. With the id of an erasure of several shards, it shows each shard's part.",
    FLAGS(OPTION("--keep", "POLICY", flag.keep, "your retention policy, to show until when backups hold the keys"),
          SWITCH("--json", flag.json, "print the erasure as JSON"))},
   {0}};

@@ -181,10 +181,12 @@ class Administration(Node):
     def residency_forget(self, cluster: Data, **how: WriteOption) -> None:
         self._change_with(_c.dw_residency_forget, how, cluster)
 
-    def erase(self, key: Data, *, prefix: bool = False, **how: WriteOption) -> records.Erasure:
-        """Deletes a key, or all keys with a prefix, and starts to remove them from all files."""
+    def erase(self, key: Data, *, prefix: bool = False, shard: bool = False, **how: WriteOption) -> records.Erasure:
+        """Deletes a key, or all keys with a prefix, and starts to remove them from all files. One of several shards needs
+        `shard`, and then erases only its own copies."""
         erasure = _c.dw_erasure.ctype()
-        check(self._call(_c.dw_erase, self._write_options(how), key, constants.ERASE_PREFIX if prefix else 0, erasure), erasure.lsn)
+        flags = (constants.ERASE_PREFIX if prefix else 0) | (constants.ERASE_SHARD if shard else 0)
+        check(self._call(_c.dw_erase, self._write_options(how), key, flags, erasure), erasure.lsn)
         return _c.dw_erasure.from_c(erasure)
 
     def erasure_get(self, erasure_id: Data) -> records.Erasure:

@@ -6,6 +6,7 @@
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
+#include "engine/erasure/shards.h"
 #include "engine/log_readers/log_readers.h"
 #include "engine/residency/residency_rules.h"
 #include "replication/archive/backup/retention_policy.h"
@@ -214,23 +215,26 @@ static int add_other_copies(dw_engine *e, const char *id_text, cJSON *o) {
 /* ---- the command ----------------------------------------------------------------------------------- */
 
 /* `diverged replay` needs the position of the record. It is text, because a double cannot hold every epoch. */
-static int add_details(dw_engine *e, const dw_erasure *r, uint64_t kept, cJSON *o) {
+static int add_details(dw_engine *e, const dw_erasure *r, uint64_t kept, const char *shard, cJSON *o) {
   dw_position p;
   const uint64_t epoch = log_position_at(e, r->lsn, &p) == DW_OK ? p.epoch : 0;
-  const bool added = json_u64(o, "kept_keys", kept) && json_id(o, "lsn", r->lsn) && json_id_or_null(o, "epoch", epoch);
+  const bool added = json_u64(o, "kept_keys", kept) && json_id(o, "lsn", r->lsn) &&
+                     json_id_or_null(o, "epoch", epoch) && (!*shard || json_text(o, "shard", shard));
   return added ? erasure_add_unpurged_nodes(e, r, o) : dw_fail_nomem(sizeof *o);
 }
 
 static int list(struct admin_call *call) {
   size_t count = 0;
+  char shard[SHARD_NAME_BYTES];
   struct buf kept = {0};
   cJSON *out = cJSON_CreateArray();
   dw_erasure *all = out ? calloc(LISTED_MAX, sizeof *all) : NULL;
   int rc = all ? dw_erasure_list(call->e, all, LISTED_MAX, &count) : dw_fail_nomem(LISTED_MAX * sizeof *all);
   if (rc == DW_OK) rc = erasures_kept_keys(call->e, &kept);
+  if (rc == DW_OK) rc = erasure_get_shard(call->e, shard);
   for (size_t i = 0, nodes = 0; rc == DW_OK && i < count && i < LISTED_MAX && nodes < LISTED_NODES_MAX; i++) {
     cJSON *o = erasure_json(&all[i]);
-    rc = cJSON_AddItemToArray(out, o) ? add_details(call->e, &all[i], kept_keys_of(&kept, all[i].id), o)
+    rc = cJSON_AddItemToArray(out, o) ? add_details(call->e, &all[i], kept_keys_of(&kept, all[i].id), shard, o)
                                       : dw_fail_nomem(sizeof *all);
     nodes += (size_t)cJSON_GetArraySize(cJSON_GetObjectItemCaseSensitive(o, "unpurged_nodes"));
   }
@@ -258,9 +262,11 @@ static int status(struct admin_call *call) {
   k->applied_lsn = now.applied.lsn;
   int rc = dw_erasure_get(call->e, admin_arg(call, 2).data, &k->erasure);
   uint64_t kept = 0;
+  char shard[SHARD_NAME_BYTES];
+  if (rc == DW_OK) rc = erasure_get_shard(call->e, shard);
   if (rc == DW_OK) rc = dw_erasure_kept_keys(call->e, k->erasure.id, &kept);
   cJSON *o = rc ? NULL : erasure_json(&k->erasure);
-  if (o) rc = add_details(call->e, &k->erasure, kept, o);
+  if (o) rc = add_details(call->e, &k->erasure, kept, shard, o);
   if (o && rc == DW_OK) rc = add_other_copies(call->e, k->erasure.id, o);
   return admin_reply_json(call, o, o && rc == DW_OK ? add_backups(call->e, k, o) : rc);
 }
@@ -270,12 +276,27 @@ ADMIN_COMMAND(status_command) = {.parse = parse_policy,
                                  .operators = true,
                                  .reply_error = reply_change};
 
+static int parse_scope(struct admin_call *call) {
+  const struct cmd *cmd = &call->cmd;
+  if (cmd->argc == 3 || (cmd->argc == 4 && cmd_is(cmd, 3, "SHARD"))) return DW_OK;
+  return dw_fail(DW_INVALID, "usage: DW.ERASE KEY key [SHARD], or DW.ERASE PREFIX prefix [SHARD]");
+}
+
+/* `dabbawal erase` compares the LSN with the shard's map. */
+static cJSON *describe_started(const dw_erasure *r) {
+  cJSON *o = erasure_json(r);
+  if (json_id(o, "lsn", r->lsn)) return o;
+  cJSON_Delete(o);
+  return NULL;
+}
+
 static int erase(struct admin_call *call) {
   dw_erasure *erasure = call->state;
   const dw_bytes key = admin_arg(call, 2);
-  int rc = dw_erase(call->e, &call->write, key.data, key.size, cmd_is(&call->cmd, 1, "PREFIX") ? DW_ERASE_PREFIX : 0,
-                    erasure);
-  if (rc == DW_OK) rc = admin_reply_json(call, erasure_json(erasure), DW_OK);
+  const unsigned flags =
+      (cmd_is(&call->cmd, 1, "PREFIX") ? DW_ERASE_PREFIX : 0) | (call->cmd.argc > 3 ? DW_ERASE_SHARD : 0);
+  int rc = dw_erase(call->e, &call->write, key.data, key.size, flags, erasure);
+  if (rc == DW_OK) rc = admin_reply_json(call, describe_started(erasure), DW_OK);
   if (rc && erasure->lsn) /* the client needs the id to follow an erasure that is in doubt */
     dw_fail_in_doubt(dw_fail(rc, "id=%s %s", erasure->id, dw_error()->text), erasure->lsn);
   return rc;
@@ -289,13 +310,17 @@ static void audit(struct admin_call *call) {
   const char *why = !call->rc ? NULL : call->why.in_doubt ? "the erasure is in doubt" : "the command failed";
   auth_audit(call->c, (struct audit_event){.event = "command", .what = erasure->id[0] ? what : call->name, .why = why});
 }
-ADMIN_COMMAND(erase_command) = {
-    .run = erase, .finish = audit, .state_bytes = sizeof(dw_erasure), .operators = true, .reply_error = reply_change};
+ADMIN_COMMAND(erase_command) = {.parse = parse_scope,
+                                .run = erase,
+                                .finish = audit,
+                                .state_bytes = sizeof(dw_erasure),
+                                .operators = true,
+                                .reply_error = reply_change};
 
 /* clang-format off */
 static const struct subcommand subs[] = {
-    {"key", 3, ADMIN_CHANGE, erase_command, "<key>", "Erases the key in all databases, and returns the new erasure as JSON.", 0},
-    {"prefix", 3, ADMIN_CHANGE, erase_command, "<prefix>", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
+    {"key", -3, ADMIN_CHANGE, erase_command, "<key> [SHARD]", "Erases the key in all databases, and returns the new erasure as JSON. One of several shards needs SHARD, and then erases only its own copies.", 0},
+    {"prefix", -3, ADMIN_CHANGE, erase_command, "<prefix> [SHARD]", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
     {"list", 2, PERM_MONITOR, list_command, "", "Returns up to 10,000 erasures as JSON, the open ones first.", 0},
     {"status", -3, PERM_MONITOR, status_command, "<id> [KEEP <policy>]", "Returns one erasure as JSON, with the backups that may still hold its keys, and until when this retention policy keeps them.", 0},
 };
