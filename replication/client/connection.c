@@ -35,7 +35,7 @@ bool connection_has_unsent(const struct connection *c) {
   return c->out.len || c->wire.len;
 }
 
-static bool can_send(const struct connection *c) {
+bool connection_can_send(const struct connection *c) {
   return c->wire.len || (c->out.len && (!c->tls || tls_ready(c->tls)));
 }
 
@@ -55,7 +55,7 @@ static void mark_sent(struct connection *c, size_t n) {
 }
 
 int connection_send(struct connection *c) {
-  if (!can_send(c)) return DW_OK;
+  if (!connection_can_send(c)) return DW_OK;
   if (c->tls && !c->wire.len) {
     const struct iovec rest = {c->out.data + c->sent, c->out.len - c->sent};
     size_t taken;
@@ -84,7 +84,7 @@ static int receive(struct connection *c, bool *received) {
 
 int connection_wait(struct connection *c, bool receives, const int wake_fds[2], int timeout_ms,
                     struct connection_events *e) {
-  const short events = (short)((receives ? POLLIN : 0) | (can_send(c) ? POLLOUT : 0));
+  const short events = (short)((receives ? POLLIN : 0) | (connection_can_send(c) ? POLLOUT : 0));
   struct pollfd p[] = {{.fd = events ? c->fd : -1, .events = events},
                        {.fd = wake_fds[0], .events = POLLIN},
                        {.fd = wake_fds[1], .events = POLLIN}};

@@ -23,6 +23,7 @@ int connection_start_tls(struct connection *, struct tls_context *, const char *
 void connection_close(struct connection *);
 
 bool connection_has_unsent(const struct connection *);
+bool connection_can_send(const struct connection *); /* the same, unless the bytes wait for the TLS handshake */
 /* Sends some bytes without blocking. */
 int connection_send(struct connection *);
 

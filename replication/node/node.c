@@ -16,6 +16,7 @@
 #include "replication/archive/service.h"
 #include "replication/links/link_service.h"
 #include "replication/tls/tls.h"
+#include "replication/shards/peers.h"
 #include "replication/two_phase/resolver.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
@@ -177,6 +178,8 @@ static void node_pump(void *ctx) {
   if (tick) anchors_pump(n);
   if (tick) link_service_check(n->e);
   if (tick) two_phase_resolver_check(n->e);
+  if (tick) shard_peers_check(n->e);
+  if (wake & WAKE_ROLE) shard_peers_poll_now(n->e);
   members_pump(n, tick);
   if (tick) health_pump(n, now);
   next = sooner(next, role_watch_pump(n, now, tick));
@@ -397,6 +400,7 @@ static int start_services(dw_engine *e, dw_engine **out) {
   int rc = services ? archive_service_start(e) : dw_fail_nomem(sizeof *services);
   if (rc == DW_OK) rc = link_service_create(e);
   if (rc == DW_OK) rc = two_phase_resolver_create(e);
+  if (rc == DW_OK) rc = shard_peers_create(e);
   const struct dw_message why = dw_error_keep();
   if (rc)
     (void)node_close_engine(e);
@@ -461,6 +465,7 @@ int dw_close(dw_engine *e) {
 
 int node_close_engine(dw_engine *e) {
   engine_await_calls(e);
+  shard_peers_stop(e);
   link_service_stop(e);
   two_phase_resolver_stop(e);
   archive_service_stop(e);
@@ -470,6 +475,7 @@ int node_close_engine(dw_engine *e) {
     node_wake(n, WAKE_STOP);
     node_free(n);
   }
+  shard_peers_destroy(e);
   link_service_destroy(e);
   two_phase_resolver_destroy(e);
   struct node_services *services = engine_services(e);

@@ -1,13 +1,15 @@
 /* What this node knows about the nodes of each shard, including its own. Every node of a shard polls the other shards,
- * and a primary also commits what it learns from their maps. README.md has the rules. Any thread may call the functions,
- * except for the first two. */
+ * and a primary also commits what it learns from their maps. README.md has the rules. Any thread may call the
+ * functions, except for those that create, stop and destroy the service. */
 #ifndef DW_SHARDS_PEERS_H
 #define DW_SHARDS_PEERS_H
 
-#include "engine/shard/shard_map.h"
+#include "replication/shards/poll_reply.h"
 
 /* The first registers the service, which has no thread until the cluster is a shard. Errors: DW_NO_MEMORY. */
 int shard_peers_create(dw_engine *);
+void shard_peers_check(dw_engine *); /* starts the threads if the cluster has become a shard */
+void shard_peers_stop(dw_engine *);
 void shard_peers_destroy(dw_engine *); /* also after an error */
 
 #define SHARD_VIEW_FOLLOWERS 15u /* further followers are left out */
@@ -38,5 +40,18 @@ void shard_peers_view(dw_engine *, const struct shard_entry *, struct shard_view
 uint64_t shard_peers_changes(const dw_engine *);
 /* Asks for an immediate poll of all shards, and returns at once. Frequent calls are combined. */
 void shard_peers_poll_now(dw_engine *);
+
+/* Copies this node's reply to a poll. Returns DW_NOT_FOUND if the cluster is not a shard, and DW_WOULD_BLOCK while the
+ * threads are starting, both without a message. Takes a short lock. */
+int shard_peers_report(dw_engine *, struct poll_reply *out);
+
+struct shard_digests {
+  uint64_t of[SHARD_DIGESTS]; /* as in struct poll_reply */
+  uint64_t users_version;     /* for the function's own use */
+};
+/* The server knows the stored form of the settings, so it supplies the function that updates their digests. The service
+ * calls it about once a second, on a struct that starts zeroed. */
+typedef void shard_digests_fn(dw_engine *, struct shard_digests *);
+void shard_peers_set_digests(dw_engine *, shard_digests_fn *);
 
 #endif

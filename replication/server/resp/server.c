@@ -26,6 +26,7 @@
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/setting_digests.h"
 #include "replication/server/resp/stats.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/env.h"
@@ -206,6 +207,7 @@ int resp_server_start(dw_engine *e, const struct resp_options *opt, struct resp_
     server_end(s);
     return dw_fail_again(rc, &why);
   }
+  shard_peers_set_digests(e, setting_digests_update);
   *out = s;
   return DW_OK;
 }

@@ -25,6 +25,7 @@
 #include "replication/server/status/prepared_status.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/residency_status.h"
+#include "replication/server/status/shard_status.h"
 #include "replication/stream/follower_reasons.h"
 
 /* What dw_status has no room for: the end of the history of epochs, and more. */
@@ -49,6 +50,7 @@ struct status_epochs {
   struct migration_status migration;
   struct link_status links;
   struct prepared_status prepared;
+  struct shard_status shard;
   dw_history history;
   struct erasure_status erasures;
   char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */

@@ -9,11 +9,10 @@
 #include "replication/server/rdb/writer.h"
 #include "replication/server/resp/exec/script_cache.h"
 
-#define INDEX_KEY "libraries"
 #define RECORD_KEY_START "library:"
 #define RDB_OPCODE_LIBRARY 245u
 
-static const struct slice index_key = {(const uint8_t *)INDEX_KEY, sizeof INDEX_KEY - 1};
+static const struct slice index_key = {(const uint8_t *)LIBRARY_INDEX_KEY, sizeof LIBRARY_INDEX_KEY - 1};
 
 struct record_key {
   uint8_t bytes[sizeof RECORD_KEY_START - 1 + SHA_DIGITS];

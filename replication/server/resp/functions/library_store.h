@@ -4,6 +4,8 @@
 
 #include "replication/server/resp/functions/library.h"
 
+#define LIBRARY_INDEX_KEY "libraries" /* in NS_CLUSTER; equal sets have equal values */
+
 /* Sets *out to a reference to the stored set. It reuses `known`, which may be NULL, or those of its libraries that are
  * still stored. Returns DW_CORRUPT, DW_NO_MEMORY or an error of the keyspace. */
 int library_store_read(const struct keyspace *, struct library_set *known, struct library_set **out);

@@ -1,0 +1,42 @@
+/* Polls one node of a shard over a connection that stays open. It never waits, so one thread can serve all nodes. Times
+ * are milliseconds of monotonic_ms. Not thread-safe. */
+#ifndef DW_SHARDS_NODE_POLL_H
+#define DW_SHARDS_NODE_POLL_H
+
+#include <poll.h>
+
+#include "replication/links/link_socket.h"
+#include "replication/shards/peer_rules.h"
+
+/* It starts zeroed, except for `result`. */
+struct node_poll {
+  struct poll_result *result; /* borrowed; it has the address */
+  bool has_left;              /* the node has answered that it is not this shard */
+  uint64_t fetched_hash;      /* the map_hash of its last map; set it to 0 to get the map again */
+  /* The rest is private. */
+  bool is_open, is_refused;
+  enum { AWAITS_NOTHING, AWAITS_LOGIN, AWAITS_REPORT, AWAITS_MAP } awaits;
+  uint64_t asked_ms;
+  unsigned failures;
+  struct link_socket socket;
+};
+
+/* The input and the output of one step. */
+struct poll_step {
+  dw_engine *e;
+  const struct shard_map *map;     /* this node's */
+  const struct shard_entry *entry; /* of the shard that the node should belong to */
+  uint64_t now_ms;
+  uint64_t round_ms; /* a node that was last asked before this time is asked again */
+  enum { FETCH_NO_MAP, FETCH_PRIMARYS_MAP, FETCH_ANY_MAP } fetch;
+
+  bool has_news;      /* set if the result has been written */
+  struct buf new_map; /* set if a map has arrived; the caller frees it */
+};
+
+/* `has_events` says whether poll() has reported the descriptor. */
+void node_poll_step(struct node_poll *, struct poll_step *, bool has_events);
+struct pollfd node_poll_descriptor(const struct node_poll *); /* its fd is -1 if there is nothing to wait for */
+void node_poll_close(struct node_poll *);                     /* a later step connects again */
+
+#endif

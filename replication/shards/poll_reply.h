@@ -1,0 +1,36 @@
+/* What a node says about itself in its reply to DW.SHARD POLL. The text has the form of an INFO section, so that later
+ * releases can add lines. Pure. */
+#ifndef DW_SHARDS_POLL_REPLY_H
+#define DW_SHARDS_POLL_REPLY_H
+
+#include "engine/shard/shard_map.h"
+
+#define SHARD_DIGESTS 4u /* one for each DW_DIFFERENT_* flag, in the order of their bits */
+extern const char *const shard_digest_names[SHARD_DIGESTS];
+
+struct poll_reply {
+  uint64_t node_id, epoch;
+  dw_lsn applied_lsn;
+  struct hash128 cluster_id;
+  bool is_primary;   /* and not fenced */
+  bool is_connected; /* it is the primary, or is connected to it */
+  bool is_delayed;
+  char address[DW_ADDRESS_BYTES], primary[DW_ADDRESS_BYTES]; /* Redis ports; empty if unknown */
+
+  /* From its applied map. */
+  struct hash128 deployment;
+  char shard[SHARD_NAME_BYTES];
+  uint64_t map_hash; /* of the reply to DW.SHARD MAP */
+  uint64_t served_slots;
+  bool is_confirmed, is_archived;
+
+  uint64_t digests[SHARD_DIGESTS]; /* of its settings; 0: unknown */
+};
+
+int poll_reply_format(const struct poll_reply *, struct buf *out); /* appends; DW_NO_MEMORY */
+/* Accepts any bytes. An invalid address becomes empty. Returns false if the text is not a report. */
+bool poll_reply_parse(dw_bytes text, struct poll_reply *out);
+/* Returns the DW_DIFFERENT_* flags of the digests that both know, and that differ. */
+uint32_t poll_reply_differences(const struct poll_reply *, const struct poll_reply *);
+
+#endif
