@@ -19,6 +19,7 @@
 #include <time.h>
 
 #include "engine/commit/pipeline.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/format/features.h"
@@ -50,6 +51,7 @@ struct edge {
 struct survey {
   struct store_iter *it;
   const atomic_bool *stop;
+  dw_engine *e;                /* if set, only the keys that its guard shows are counted */
   size_t read;                 /* bytes of keys and values */
   struct edge edge[SPANS + 1]; /* span i runs from edge i to edge i + 1; the last one is open-ended */
   uint64_t space[SPANS];
@@ -57,6 +59,7 @@ struct survey {
   uint64_t tag;
   struct sample {
     double keys, ending, deadlines_ms; /* keys scanned, those with a TTL, and the sum of their expiry times */
+    double hidden;                     /* keys scanned that the guard hides; the other members leave them out */
   } seen;
 };
 
@@ -122,6 +125,7 @@ static void divide(struct survey *s) {
 /* Scans from the current position. Returns true if it reached `to`, or the last key if `to` is NULL. */
 static bool walk(struct survey *s, const struct edge *to, uint64_t max_keys, size_t max_bytes, uint64_t *keys) {
   const struct store_ops *ops = s->it->ops;
+  const struct key_guard *guard = s->e ? key_guard_of(s->e) : NULL;
   size_t bytes = 0, klen, vlen;
   for (*keys = 0; ops->iter_valid(s->it); ops->iter_next(s->it)) {
     const char *key = ops->iter_key(s->it, &klen);
@@ -130,9 +134,14 @@ static bool walk(struct survey *s, const struct edge *to, uint64_t max_keys, siz
     const char *val = ops->iter_value(s->it, &vlen);
     struct value_head head = {0};
     if (value_tagged(s->tag, val, vlen)) value_head_get(s->tag, val, vlen, &head);
-    s->seen.keys++;
-    s->seen.ending += head.deadline_ms != 0;
-    s->seen.deadlines_ms += (double)(head.deadline_ms & INT64_MAX);
+    if (guard &&
+        !guard->shows(s->e, (struct slice){(const uint8_t *)key, klen}, (struct read_position){UINT64_MAX, false})) {
+      s->seen.hidden++;
+    } else {
+      s->seen.keys++;
+      s->seen.ending += head.deadline_ms != 0;
+      s->seen.deadlines_ms += (double)(head.deadline_ms & INT64_MAX);
+    }
     bytes += klen + vlen;
     s->read += klen + vlen;
     ++*keys;
@@ -201,16 +210,19 @@ static uint64_t count(struct survey *s) {
   return all > (double)keys ? (uint64_t)all : keys;
 }
 
-static int survey_once(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
+static int survey_once(dw_engine *e, struct store *store, uint8_t ns, const atomic_bool *stop,
+                       struct database_count *out) {
   struct survey *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->stop = stop;
+  s->e = e;
   struct store_iter *it;
   int rc = store->ops->iter_create(store, ns, &it);
   if (rc == DW_OK) {
     s->it = it;
     s->tag = store_value_tag(store);
     *out = (struct database_count){.keys = count(s)};
+    if (s->seen.hidden > 0) out->keys = (uint64_t)((double)out->keys * s->seen.keys / (s->seen.keys + s->seen.hidden));
     if (s->seen.ending > 0) {
       out->ending = (uint64_t)((double)out->keys * s->seen.ending / s->seen.keys);
       out->mean_deadline_ms = (uint64_t)(s->seen.deadlines_ms / s->seen.ending);
@@ -231,17 +243,17 @@ static uint64_t file_bytes(struct store *store) {
 
 /* Retries if the files change. An iterator pins its files, but space is measured in the current ones. If the two
  * differ, the estimate may be twice too high. */
-static int survey(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
+static int survey(dw_engine *e, struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
   for (unsigned i = 1;; i++) {
     const uint64_t before = file_bytes(store);
-    const int rc = survey_once(store, ns, stop, out);
+    const int rc = survey_once(e, store, ns, stop, out);
     if (rc || !out->keys || i == SURVEYS || file_bytes(store) == before) return rc;
   }
 }
 
 int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
   struct database_count found = {0};
-  int rc = survey(store, ns, stop, &found);
+  int rc = survey(NULL, store, ns, stop, &found);
   if (rc == DW_OK) *keys = found.keys;
   return rc;
 }
@@ -275,7 +287,9 @@ uint64_t key_count_total(const dw_engine *e, uint64_t estimate) {
 
 int key_count_now(dw_engine *e, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
   struct store_ref *ref = store_ref_get(e);
-  int rc = key_count(ref->store, ns, stop, keys);
+  struct database_count found = {0};
+  const int rc = survey(e, ref->store, ns, stop, &found);
+  if (rc == DW_OK) *keys = found.keys;
   store_ref_put(ref);
   return rc;
 }
@@ -312,7 +326,7 @@ void key_count_step(dw_engine *e) {
     struct database_count found[DATABASES] = {0};
     int rc = DW_OK;
     for (unsigned db = 0; rc == DW_OK && db < databases; db++) {
-      rc = survey(ref->store, database_ns(db), &e->stop_asking, &found[db]);
+      rc = survey(e, ref->store, database_ns(db), &e->stop_asking, &found[db]);
       keys += found[db].keys;
     }
     const uint64_t now = engine_now_ns(e);

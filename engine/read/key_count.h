@@ -14,7 +14,8 @@
  * disk is slow or there are long runs of deleted keys. Returns DW_OK, the store's error, or DW_CLOSED if *stop
  * became true. Any thread may call it. */
 int key_count(struct store *, uint8_t ns, const atomic_bool *stop, uint64_t *keys);
-int key_count_now(dw_engine *, uint8_t ns, const atomic_bool *stop, uint64_t *keys); /* for an engine's store */
+/* The same for a database in an engine's store. Like the cached counts, it leaves out the keys of other shards. */
+int key_count_now(dw_engine *, uint8_t ns, const atomic_bool *stop, uint64_t *keys);
 
 struct database_count {
   uint64_t keys;             /* includes expired keys that are not deleted yet */

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/conditional/write_trigger.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/live_options.h"
@@ -233,6 +234,7 @@ struct question {
   const dw_token *token;
   struct plan_result result;
   bool done;
+  struct slice key; /* of the write; `data` is NULL if it is unknown */
 };
 
 /* A reservation also counts as a write with a token. Its record is outside the token table, so that a program can
@@ -251,12 +253,24 @@ static int look_for_write(struct write_view *v, const dw_token *t, struct token_
   return DW_OK;
 }
 
+/* Only the cluster that may change the key can promise that the write will never happen. */
+static int check_key_is_served(struct write_view *v, struct slice key) {
+  const struct key_guard *guard = key_guard_of(write_view_engine(v));
+  if (!guard || !key.data || guard->may_change(v, key)) return DW_OK;
+  const int rc = write_view_check_guard(v, NS_USER, key);
+  return rc ? rc : write_trigger_wait(v);
+}
+
 static int decide_outcome(void *arg, struct write_view *v, dw_batch *out) {
   struct question *q = arg;
   struct token_record r;
   q->done = false;
   q->result = (struct plan_result){.failed = UINT32_MAX};
   int rc = look_for_write(v, q->token, &r);
+  if (rc == DW_NOT_FOUND || (rc == DW_OK && r.kind != TOKEN_DONE)) {
+    const int refusal = check_key_is_served(v, q->key);
+    if (refusal) return refusal;
+  }
   if (rc == DW_NOT_FOUND) {
     rc = can_be_new(v, q->token);
     if (rc == DW_OK) rc = write_view_check_token(v, q->token);
@@ -306,11 +320,11 @@ int engine_outcome_async(dw_engine *e, const dw_write_options *wo, const dw_toke
   return rc;
 }
 
-int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_lsn *lsn) {
-  CANCEL_GUARD;
+int token_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, const void *key, size_t klen,
+                  dw_lsn *lsn) {
   if (lsn) *lsn = 0;
   if (!e || !t) return dw_fail_null("dw_outcome", e ? "the token" : "the engine");
-  struct question q = {.token = t, .result = {.failed = UINT32_MAX}};
+  struct question q = {.token = t, .result = {.failed = UINT32_MAX}, .key = {key, klen}};
   dw_lsn at = 0;
   const unsigned call = engine_call_begin(e);
   int rc = check(t);
@@ -319,6 +333,11 @@ int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_l
   engine_call_end(e, call);
   if (q.done && lsn) *lsn = at;
   return answer(&q, rc, at);
+}
+
+int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_lsn *lsn) {
+  CANCEL_GUARD;
+  return token_outcome(e, wo, t, NULL, 0, lsn);
 }
 
 struct token_list {

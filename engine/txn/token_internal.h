@@ -71,6 +71,10 @@ void token_encode_no_reply(dw_lsn, const uint8_t *head, uint8_t record[TOKEN_NO_
 /* Removes the reply and the results. A retry then learns only that the write was done. */
 int token_drop_reply(struct write_view *, const uint8_t token[TOKEN_BYTES], dw_batch *out);
 
+/* Like dw_outcome, given a key of the write. Unless the write has happened, it returns DW_WRONG_SHARD if this cluster
+ * does not serve the key. `key` may be NULL. */
+int token_outcome(dw_engine *, const dw_write_options *, const dw_token *, const void *key, size_t klen, dw_lsn *lsn);
+
 /* Takes the tokens of one client's writes, in their order, and revokes each unused one that precedes a used one. Such
  * a write was refused, and repeating it now would overwrite the later one. Blocks; the errors are dw_write's. */
 int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *, size_t count, dw_lsn *lsn);

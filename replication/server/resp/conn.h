@@ -28,6 +28,7 @@
 #include "replication/server/resp/protocol/discard.h"
 #include "replication/server/resp/pubsub/message_id.h"
 #include "replication/server/resp/reply_mode.h"
+#include "replication/server/resp/shards/command_slots.h"
 #include "replication/server/security/preauth.h"
 
 #define CONN_INFLIGHT_MAX 1024u    /* entries in one connection's queue */
@@ -173,6 +174,15 @@ struct conn_command {
   char strong_error[200];
 };
 
+/* Only used on a shard (shards/redirect.h). */
+struct conn_cluster {
+  struct used_slots used; /* by the command that is being dispatched or answered */
+  bool reads_here;        /* the client has sent READONLY or DW.READ, so a follower serves its reads */
+  bool asked_role;        /* it has sent ROLE, as Sentinel clients do */
+  bool waits;             /* the command waits for its slot, or for a primary */
+  uint64_t wait_until_ns;
+};
+
 struct conn {
   struct resp_server *s;
   struct resp_loop *l;
@@ -225,6 +235,7 @@ struct conn {
   struct conn_memory memory;
   struct conn_command current;
   struct conn_prefetch prefetch;
+  struct conn_cluster cluster;
 
   /* What other threads use (clients.h) */
   struct conn *all_prev, *all_next; /* guarded by clients.mu */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "engine/core/engine.h"
+#include "engine/shard/shard.h"
 #include "engine/txn/counter.h"
 #include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/access/auth.h"
@@ -33,6 +34,7 @@
 #include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/redirect.h"
 #include "replication/server/resp/stats.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
@@ -128,8 +130,13 @@ static void reply_in_doubt(struct buf *out, const struct dw_message *why) {
 static void reply_not_done(struct conn *c, struct buf *out, int rc, const struct dw_message *why) {
   const char *text = why->text, *reason = error_reply_suffix(why->reason);
   switch (rc) {
-  case DW_READ_ONLY: reply_read_only(c, out); break;
-  case DW_FENCED: reply_fenced(c, out, 0); break;
+  case DW_READ_ONLY:
+    if (!redirect_to_primary(c, out)) reply_read_only(c, out);
+    break;
+  case DW_FENCED:
+    if (!redirect_to_primary(c, out)) reply_fenced(c, out, 0);
+    break;
+  case DW_WRONG_SHARD: redirect_reply(c, out, why); break;
   case DW_NOT_ENOUGH_FOLLOWERS: resp_error(out, "NOREPLICAS Not enough good replicas to write. (%s)", text); break;
   case DW_OVERLOADED: resp_error(out, "OVERLOADED %s", text); break;
   case DW_NOT_HOME: resp_error(out, "NOTHOME %s", text); break;
@@ -410,6 +417,7 @@ static bool listener_may_run(const struct cmd *cmd, const struct cmd_spec *spec)
 /* *rejected: it got no further than here. */
 static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, bool *rejected) {
   bool queueing = c->txn.open && !(spec && spec->flags & CMD_NO_MULTI);
+  enum redirect_verdict verdict;
   int rc;
   if (!spec) {
     unknown_command(c, cmd);
@@ -436,6 +444,8 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     conn_error(c, "ERR Can't execute '%s': a router's probe can only send INFO and DW.READPOINT", spec->name);
   } else if (c->listens && !listener_may_run(cmd, spec)) {
     conn_error(c, "ERR Can't execute '%s': a router's listener can only log in and subscribe", spec->name);
+  } else if (shard_in_use(c->s->e) && (verdict = redirect_check(c, cmd, spec)) != REDIRECT_NONE) {
+    if (verdict != REDIRECT_REFUSED) return verdict == REDIRECT_WAITS ? HANDLE_LATER : HANDLED;
   } else if (command_flags(cmd, spec) & CMD_WRITE && server_role(c->s) == DW_FOLLOWER && !c->current.large_command) {
     /* A command that a worker has run reports its own result: READONLY would make the client repeat the write. */
     reply_rc(c, DW_READ_ONLY, &(struct dw_message){0});

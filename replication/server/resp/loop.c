@@ -26,6 +26,7 @@
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/released_slots.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -202,6 +203,7 @@ static void close_rest(struct resp_loop *l) {
 static void on_wake(uv_async_t *a) {
   struct resp_loop *l = a->data;
   take_arrivals(l);
+  released_slots_run(l);
   waiters_run(l->waiters);
   writes_completed(l);
   work_completed(l);
@@ -317,5 +319,6 @@ void loop_free(struct resp_loop *l) {
   free(l->encrypted_in);
   waiters_free(l->waiters);
   free(l->view);
+  free(l->shard_map);
   free(l);
 }

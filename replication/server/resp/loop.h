@@ -74,6 +74,9 @@ struct resp_loop {
 
   dw_status *view; /* the cached status of loop_view */
   uint64_t view_ns;
+  struct shard_map *shard_map; /* the copy of topology_map; may be NULL */
+  uint64_t shard_map_changes;
+  uint64_t releases_seen;         /* shard_releases at the last wake-up */
   unsigned subscribers;           /* connections with subscriptions, plus those with CLIENT TRACKING */
   uint64_t gaps_watched;          /* notifications_gaps at the last tick */
   unsigned turned_away;           /* connections in BLOCK_END that were never admitted */

@@ -27,6 +27,8 @@
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/shards/setting_digests.h"
+#include "replication/server/resp/shards/broadcast.h"
+#include "replication/server/resp/shards/released_slots.h"
 #include "replication/server/resp/stats.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/env.h"
@@ -155,11 +157,13 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
 static void server_end(struct resp_server *s) {
   lua_resolver_stop(s->resolver);
   delivery_stop(s);
+  released_slots_stop(s);
   notifications_stop(s);
   atomic_store(&s->stop, true);
   if (s->scripts) scripts_kill(s->scripts, false), scripts_kill(s->scripts, true);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
   for (unsigned i = 0; i < s->loop_count; i++) loop_end(s->loops[i]);
+  broadcast_free(s->delivery.broadcast);
   io_pool_free(s->io);
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
@@ -189,6 +193,7 @@ static int start_all(struct resp_server *s) {
   }
   if (rc == DW_OK) rc = delivery_start(s);
   if (rc == DW_OK) rc = notifications_start(s);
+  if (rc == DW_OK) released_slots_start(s);
   if (rc == DW_OK) rc = start_listening(s, s->opt.listen);
   if (rc == DW_OK) rc = accept_start_admin_socket(s);
   for (unsigned i = s->loop_count; rc == DW_OK && i-- > 0;) rc = loop_start(s->loops[i]); /* the listener's last */

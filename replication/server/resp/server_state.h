@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "engine/shard/shard.h"
 #include "replication/net/listener.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/exec/scan_cursors.h"
@@ -50,6 +51,7 @@ struct resp_server {
     struct node *node;                    /* relays messages between nodes (pubsub_relay.h) */
     atomic_bool heard;                    /* the relay has messages for the first loop */
     atomic_uint_fast64_t slow_disconnect; /* slow subscribers that were disconnected */
+    struct broadcast *broadcast;          /* sends messages to the other shards */
     pthread_mutex_t relaying;             /* held while the primary's messages are passed to `channels` */
   } delivery;
 
@@ -64,6 +66,7 @@ struct resp_server {
   struct scripts *scripts;
   struct notifications *notify;
   struct tracking *tracking;
+  struct shard_listener shard_listener; /* shards/released_slots.c */
 };
 
 uint64_t server_now_ns(void); /* monotonic */

@@ -45,7 +45,7 @@ static void check_open(const char *name, const char *sub, unsigned asks) {
   static const char before_log_in[] = " auth hello quit reset dw.routed dw.group ";
   static const char any_user[] =
       " ping echo time select multi exec discard unwatch wait dw.lsn dw.read dw.readpoint dw.mode dw.wait info role "
-      "cluster readonly"
+      "cluster| asking readonly"
       " readwrite unsubscribe punsubscribe sunsubscribe dw.bulk dw.policy|reads dw.prepared"
       " command| sentinel| module|list acl|whoami acl|cat client|getname"
       " client|getredir client|id client|info client|no-evict client|no-touch client|reply client|setinfo "

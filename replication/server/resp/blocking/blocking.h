@@ -24,7 +24,8 @@ enum wait_state {
   WAIT_DISCONNECTED,
   WAIT_DEMOTED,
   WAIT_SHUTDOWN,
-  WAIT_DENIED
+  WAIT_DENIED,
+  WAIT_MOVED /* this shard has stopped serving its slot */
 };
 
 /* ---- a loop's waiters ------------------------------------------------------------------------------ */
@@ -35,6 +36,7 @@ void waiters_close(struct waiters *);               /* call after the last conne
 void waiters_free(struct waiters *);                /* accepts NULL */
 void waiters_run(struct waiters *);                 /* call after a wake-up */
 void waiters_release_all(struct waiters *, enum wait_state reason);
+void waiters_release_moved(struct waiters *); /* redirects those whose slots this shard does not serve */
 
 /* ---- one connection -------------------------------------------------------------------------------- */
 

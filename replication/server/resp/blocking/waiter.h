@@ -20,6 +20,7 @@ struct waiter {
   struct pending_write *write; /* the entry in the connection's queue */
   uv_timer_t *timer;           /* NULL: none */
   bool started;                /* waiter_start has been called */
+  uint16_t moved_slot;         /* for WAIT_MOVED */
   bool cancelled;              /* key_wait_cancel_write has been called */
   bool changed;                /* a read's keys have changed since its last run began */
 

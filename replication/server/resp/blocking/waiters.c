@@ -4,6 +4,7 @@
  * in the engine, or dispatches the read one last time. */
 #include <stdlib.h>
 
+#include "engine/shard/shard.h"
 #include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/blocking/waiter.h"
 #include "replication/server/resp/dispatch.h"
@@ -12,6 +13,7 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/redirect.h"
 
 struct waiters {
   struct resp_loop *l;
@@ -90,6 +92,21 @@ bool waiter_unblock(struct conn *c, enum wait_state reason) {
 void waiters_release_all(struct waiters *ws, enum wait_state reason) {
   for (struct waiter *w = LIST_FIRST(&ws->all); w; w = LIST_NEXT(w, link))
     if (reason != WAIT_DEMOTED || w->began_on_primary) waiter_release(w->c, reason);
+}
+
+static void release_if_moved(struct waiter *w) {
+  const struct cmd cmd = job_command(w->write->job, 0);
+  const struct key_range keys = command_routing_keys(&cmd, resp_find(cmd.argv[0], cmd.argl[0]));
+  for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) {
+    const uint16_t slot = key_slot(cmd.argv[i], cmd.argl[i]);
+    if (shard_slot_service(w->c->s->e, slot) != SLOT_SERVED && waiter_release(w->c, WAIT_MOVED)) w->moved_slot = slot;
+  }
+}
+
+/* Dispatching a read checks its slot. */
+void waiters_release_moved(struct waiters *ws) {
+  for (struct waiter *w = LIST_FIRST(&ws->all); w; w = LIST_NEXT(w, link))
+    (w->writes ? release_if_moved : waiter_notify)(w);
 }
 
 /* ---- timers ---------------------------------------------------------------------------------------- */
@@ -219,7 +236,9 @@ void waiter_reply(struct waiter *w) {
   const size_t at = c->output.buf.len;
   switch (state_of(c)) {
   case WAIT_UNBLOCKED: conn_error(c, "UNBLOCKED client unblocked via CLIENT UNBLOCK"); break;
+  case WAIT_MOVED: reply_rc(c, DW_WRONG_SHARD, &(struct dw_message){.slot = w->moved_slot}); break;
   case WAIT_DEMOTED:
+    if (redirect_to_primary(c, &c->output.buf)) break;
     conn_error(c, "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)");
     conn_mark_retryable(c, &c->output.buf, at);
     c->leave = true;

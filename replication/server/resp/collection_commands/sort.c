@@ -5,6 +5,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/list.h"
+#include "engine/shard/slots.h"
 #include "replication/server/resp/collection_commands/sort_buffer.h"
 #include "replication/server/resp/collection_commands/zset_walk.h"
 #include "wal/base/status.h"
@@ -58,6 +59,27 @@ bool sort_reads_any_key(const struct cmd *cmd) {
   struct sort_options o;
   (void)parse_options(cmd, &o, NULL);
   return o.reads_any_key;
+}
+
+/* The slot is certain only if a whole hash tag comes before the element. */
+static bool pattern_may_leave_slot(struct slice pattern, uint16_t slot) {
+  const uint8_t *star = pattern.n ? memchr(pattern.data, '*', pattern.n) : NULL;
+  if (!star) return false;
+  const uint8_t *open = memchr(pattern.data, '{', (size_t)(star - pattern.data));
+  const uint8_t *close = open ? memchr(open, '}', (size_t)(star - open)) : NULL;
+  return !close || close == open + 1 || key_slot(pattern.data, pattern.n) != slot;
+}
+
+bool sort_may_leave_slot(const struct cmd *cmd) {
+  const uint16_t slot = key_slot(cmd->argv[1], cmd->argl[1]);
+  struct slice *gets = calloc(cmd->argc / 2, sizeof *gets);
+  struct sort_options o;
+  if (!gets) return true;
+  (void)parse_options(cmd, &o, gets);
+  bool leaves = o.by && pattern_may_leave_slot(cmd_arg(cmd, o.by), slot);
+  for (size_t i = 0; i < o.gets; i++) leaves |= pattern_may_leave_slot(gets[i], slot);
+  free(gets);
+  return leaves;
 }
 
 static struct key_range source_and_destination(const struct cmd *cmd) {

@@ -10,6 +10,7 @@
 #include "engine/core/engine.h"
 #include "replication/server/config/config_live.h"
 #include "replication/server/resp/admin/runner.h"
+#include "replication/server/resp/commands/info.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/protocol/glob.h"
@@ -33,7 +34,7 @@ static const char *const settings[][2] = {
     {"port", NULL},
     {"replica-read-only", "yes"},
     {"slave-read-only", "yes"},
-    {"cluster-enabled", "no"},
+    {"cluster-enabled", NULL},
     {"requirepass", ""},
     {"proto-max-bulk-len", "67108864"},
     {"latency-monitor-threshold", "0"},
@@ -46,9 +47,11 @@ const char *eviction_policy(const struct resp_server *s) {
   return engine_options(s->e)->max_bytes ? "allkeys-lru" : "noeviction";
 }
 
-static const char *current_value(const struct resp_server *s, const char *name, char text[24]) {
+static const char *current_value(const struct conn *c, const char *name, char text[24]) {
+  const struct resp_server *s = c->s;
   long long v = 0;
   if (strcmp(name, "maxmemory-policy") == 0) return eviction_policy(s);
+  if (strcmp(name, "cluster-enabled") == 0) return conn_sees_cluster(c) ? "yes" : "no";
   if (strcmp(name, "maxmemory") == 0) v = (long long)engine_options(s->e)->max_bytes;
   if (strcmp(name, "maxclients") == 0) v = s->opt.max_clients;
   if (strcmp(name, "port") == 0) v = s->port;
@@ -89,7 +92,7 @@ static enum handled config_get(struct conn *c, const struct cmd *cmd) {
     if (!asks_for(cmd, name)) continue;
     hits++;
     resp_bulk_str(&found, name);
-    resp_bulk_str(&found, settings[k][1] ? settings[k][1] : current_value(c->s, name, text));
+    resp_bulk_str(&found, settings[k][1] ? settings[k][1] : current_value(c, name, text));
   }
   if (c->s->opt.live_config) hits += get_daemon_settings(c->s->opt.live_config, cmd, &found);
   resp_map(&c->output.buf, c->proto, hits);
@@ -245,7 +248,7 @@ static const struct subcommand dw_config_subs[] = {
     {"reload", 2, PERM_ADMIN, dw_config_reload, "", "Reloads the configuration file.", 0},
 };
 
-/* ---- modules and Redis Cluster, which are not supported ---------------------------------------------- */
+/* ---- modules, which are not supported ---------------------------------------------------------------- */
 
 static enum handled none(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
@@ -256,19 +259,11 @@ static enum handled none(struct conn *c, const struct cmd *cmd) {
 static const struct subcommand module_subs[] = {
     {"list", 2, ANY_USER, none, "", "Always returns an empty list, because modules are not supported.", 0}};
 
-static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  return conn_error(c, "ERR This instance has cluster support disabled");
-}
-
 /* clang-format off */
 static struct cmd_spec specs[] = {
     CONTAINER("config", 0, NULL, "server", "Reads and changes settings: the daemon's own, and the Redis settings that tools commonly query.", "SET accepts the daemon's [live settings](configuration.md#changing-settings-at-run-time) and only five Redis settings: `maxclients`, `notify-keyspace-events`, `tracking-table-max-keys`, `slowlog-log-slower-than` and `slowlog-max-len`. REWRITE is not supported. `maxmemory` shows the value of `--max-bytes`.", config_subs),
     CONTAINER("dw.config", CMD_BAD_MULTI, NULL, "dabbawal", "Shows and changes the daemon's settings. `dabbawal config` uses this command.", "Not in Redis.", dw_config_subs),
     CONTAINER("module", 0, NULL, "server", "Reports that no modules are loaded.", "Modules cannot be loaded.", module_subs),
-    COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Always returns an error, as Redis does when cluster mode is disabled.", "Data is not sharded: every node has all keys."),
-    COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Always returns an error, because Redis Cluster is not supported.", "Followers serve reads without this command."),
-    COMMAND("readwrite", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Always returns an error, because Redis Cluster is not supported.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(config_commands, specs);

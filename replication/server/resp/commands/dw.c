@@ -170,6 +170,7 @@ static enum handled cmd_dw_read(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   c->read = ro;
+  c->cluster.reads_here = true;
   c->read_source = cmd->argc == 2 && cmd_is(cmd, 1, "DEFAULT") ? READ_BY_DEFAULT : READ_BY_CLIENT;
   resp_simple(&c->output.buf, "OK");
   return HANDLED;

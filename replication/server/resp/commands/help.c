@@ -5,6 +5,7 @@
 
 #include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/access/command_catalog.h"
+#include "replication/server/resp/commands/info.h"
 #include "replication/server/resp/commands/session.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
@@ -86,15 +87,20 @@ static void describe(struct conn *c, const struct cmd_spec *s, const struct subc
   resp_array(out, 10);
   resp_bulk_str(out, entry->name);
   resp_int(out, sub ? sub->arity : s->arity);
-  const bool blocks = entry->categories >> IN_BLOCKING & 1,
-             movable_keys = flags & CMD_SCRIPT || s->find_keys || s->rights & SORT_PATTERNS;
-  resp_set(out, c->proto, 1u + blocks + movable_keys);
+  /* Cluster clients use the flags and the positions to choose a node. */
+  const bool routes = conn_sees_cluster(c), is_pubsub = routes && strcmp(s->group, "pubsub") == 0;
+  const bool has_channels = is_pubsub && name_is_among(s->name, " spublish ssubscribe sunsubscribe ");
+  const bool blocks = entry->categories >> IN_BLOCKING & 1, movable_keys = flags & CMD_SCRIPT || s->find_keys ||
+                                                                           s->rights & SORT_PATTERNS ||
+                                                                           (routes && strcmp(s->name, "dw.once") == 0);
+  resp_set(out, c->proto, 1u + blocks + movable_keys + is_pubsub);
   resp_simple(out, flags & CMD_WRITE ? "write" : flags & CMD_READ ? "readonly" : "fast");
   if (blocks) resp_simple(out, "blocking");
   if (movable_keys) resp_simple(out, "movablekeys");
-  resp_int(out, sub ? sub->key : s->first_key);
-  resp_int(out, sub ? sub->key : s->last_key);
-  resp_int(out, sub ? sub->key != 0 : s->key_step);
+  if (is_pubsub) resp_simple(out, "pubsub");
+  resp_int(out, has_channels ? 1 : sub ? sub->key : s->first_key);
+  resp_int(out, has_channels ? (s->arity > 0 ? 1 : -1) : sub ? sub->key : s->last_key);
+  resp_int(out, has_channels ? 1 : sub ? sub->key != 0 : s->key_step);
   describe_categories(c, entry);
   resp_set(out, c->proto, 0); /* tips */
   key_specs_reply(out, c->proto, s, sub);

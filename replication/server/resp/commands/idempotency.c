@@ -9,6 +9,7 @@
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/exec/writes/write_admission.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/topology.h"
 
 #define REPEATING_MAX 1024u /* a router has at most this many requests of one client in flight */
 #define WRITES .writes = true, .not_started = "the command was not run"
@@ -31,6 +32,17 @@ static int parse_id(struct admin_call *call) {
   return DW_OK;
 }
 
+/* A token or id tells nothing about its shard, and another shard would answer that it does not know it. */
+static int parse_id_and_key(struct admin_call *call) {
+  if (parse_id(call)) return ADMIN_REPLIED;
+  if (call->cmd.argc > 2 || !shard_in_use(call->e)) return DW_OK;
+  const struct shard_map *map = topology_map(call->c->l);
+  if (!map) return DW_NO_MEMORY;
+  if (!topology_has_other_shards(map) && !map->shards[map->self].is_removed) return DW_OK;
+  return dw_fail(DW_INVALID, "nothing was done: with several shards, a key of the write or the reservation must follow "
+                             "the token");
+}
+
 /* The runner would note the LSN only after a success, but a call that is in doubt has one too. */
 static void note_lsn(struct admin_call *call) {
   conn_wrote(call->c, call->lsn);
@@ -40,7 +52,9 @@ static void note_lsn(struct admin_call *call) {
 /* ---- DW.OUTCOME and DW.REPEATING, which are exempt from admission control and rate limits ---------- */
 
 static int find_outcome(struct admin_call *call) {
-  return dw_outcome(call->e, &call->write, &((struct request *)call->state)->id, &call->lsn);
+  const dw_bytes key = admin_arg(call, 2);
+  return token_outcome(call->e, &call->write, &((struct request *)call->state)->id,
+                       call->cmd.argc > 2 ? key.data : NULL, key.size, &call->lsn);
 }
 
 static void send_outcome(struct admin_call *call) {
@@ -51,8 +65,12 @@ static void send_outcome(struct admin_call *call) {
   if (call->rc == DW_OK || call->rc == DW_NOT_FOUND) call->rc = ADMIN_REPLIED;
 }
 
-ADMIN_COMMAND(cmd_dw_outcome) = {
-    .parse = parse_id, .run = find_outcome, .finish = send_outcome, .state_bytes = sizeof(struct request), WRITES};
+ADMIN_COMMAND(cmd_dw_outcome) = {.parse = parse_id_and_key,
+                                 .max_args = 3,
+                                 .run = find_outcome,
+                                 .finish = send_outcome,
+                                 .state_bytes = sizeof(struct request),
+                                 WRITES};
 
 static int parse_tokens(struct admin_call *call) {
   if (call->cmd.argc - 1 > REPEATING_MAX)
@@ -121,7 +139,8 @@ static enum handled cmd_dw_reserve(struct conn *c, const struct cmd *cmd) {
 
 /* The rate limit must not keep a user from ending a reservation. */
 static int parse_end(struct admin_call *call) {
-  if (parse_id(call)) return ADMIN_REPLIED;
+  const int rc = parse_id_and_key(call);
+  if (rc) return rc;
   call->work.source = admission_source(call->c, 0);
   call->work.source.priority = admission_priority(call->e, PRIORITY_CRITICAL);
   return DW_OK;
@@ -150,6 +169,7 @@ static int end_reservation(struct admin_call *call) {
 }
 
 ADMIN_COMMAND(end_command) = {.parse = parse_end,
+                              .max_args = 3,
                               .run = end_reservation,
                               .finish = note_lsn,
                               .state_bytes = sizeof(struct request),
@@ -160,14 +180,14 @@ ADMIN_COMMAND(end_command) = {.parse = parse_end,
 #define WAITS (CMD_WRITE | CMD_BAD_MULTI)
 #define OURS "Not in Redis."
 static struct cmd_spec specs[] = {
-    COMMAND("dw.outcome", 2, WAITS, PERM_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
-            "Returns the LSN of the write or reservation with this idempotency token. If there is none, returns nil and revokes the token, so that a write that arrives late with this token is rejected.", OURS),
+    COMMAND("dw.outcome", -2, WAITS, PERM_WRITE, cmd_dw_outcome, NULL, SECOND_KEY, "dabbawal", "token [key]",
+            "Returns the LSN of the write or reservation with this idempotency token. If there is none, returns nil and revokes the token, so that a write that arrives late with this token is rejected. With several shards, it needs a key of the write.", OURS),
     COMMAND("dw.repeating", -2, WAITS, PERM_WRITE, cmd_dw_repeating, NULL, NO_KEY, "dabbawal", "token [token ...]",
             "Used by `dabbawal-router` before it repeats a pipeline. Takes up to 1,024 idempotency tokens in the order of their writes, and revokes each unused one that precedes a used one.", OURS),
     COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
             "Reserves an amount from the counter at the key: subtracts the amount and returns the remaining value. The amount is added back after ms milliseconds unless DW.CONFIRM confirms the reservation. The token identifies the reservation. Works only in database 0.", OURS),
-    COMMAND("dw.confirm", 2, WAITS, PERM_WRITE, end_command, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter.", OURS),
-    COMMAND("dw.cancel", 2, WAITS, PERM_WRITE, end_command, NULL, NO_KEY, "dabbawal", "token", "Cancels a reservation made with DW.RESERVE and adds its amount back to the counter.", OURS),
+    COMMAND("dw.confirm", -2, WAITS, PERM_WRITE, end_command, NULL, SECOND_KEY, "dabbawal", "token [key]", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter. With several shards, it needs the counter's key.", OURS),
+    COMMAND("dw.cancel", -2, WAITS, PERM_WRITE, end_command, NULL, SECOND_KEY, "dabbawal", "token [key]", "Cancels a reservation made with DW.RESERVE and adds its amount back to the counter. With several shards, it needs the counter's key.", OURS),
 };
 /* clang-format on */
 COMMAND_LIST(idempotency_commands, specs);

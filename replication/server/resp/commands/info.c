@@ -17,6 +17,7 @@
 #include "engine/read/key_count.h"
 #include "engine/role/history.h"
 #include "engine/role/known_nodes_run.h"
+#include "engine/shard/shard.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/commands/config.h"
@@ -192,8 +193,13 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
         regions.blocked);
 }
 
+bool conn_sees_cluster(const struct conn *c) {
+  return shard_in_use(c->s->e) && !c->routed;
+}
+
 const char *conn_mode(const struct conn *c) {
-  return c->asked_sentinel && !c->asked_more ? "sentinel" : "standalone";
+  if (c->asked_sentinel && !c->asked_more) return "sentinel";
+  return conn_sees_cluster(c) ? "cluster" : "standalone";
 }
 
 long long memory_resident(void) {
@@ -339,8 +345,8 @@ static void info_errors(struct conn *c, struct buf *b, const dw_status *s) {
 }
 
 static void info_cluster(struct conn *c, struct buf *b, const dw_status *s) {
-  (void)c, (void)s;
-  add(b, "# Cluster\r\ncluster_enabled:0\r\n");
+  (void)s;
+  add(b, "# Cluster\r\ncluster_enabled:%d\r\n", conn_sees_cluster(c));
 }
 
 static void info_keyspace(struct conn *c, struct buf *b, const dw_status *s) {
@@ -444,6 +450,7 @@ static void role_slave(struct conn *c, const dw_status *s) {
 
 static enum handled cmd_role(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
+  c->cluster.asked_role = true;
   dw_status *s = malloc(sizeof *s);
   if (!s || dw_status_get(c->s->e, s))
     conn_error(c, "OOM out of memory; cannot run ROLE");

@@ -15,6 +15,7 @@
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/pubsub/recovery.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/redirect.h"
 #include "wal/base/status.h"
 
 #define SUBSCRIPTIONS_MAX 262144u /* per connection */
@@ -97,6 +98,24 @@ static void drop_all(struct conn *c, enum topic_kind kind) {
     memcpy(copy, name->bytes, name->n);
     drop(c, &(struct topic_name){kind, copy, name->n});
   }
+}
+
+static void add_if_moved(struct conn *c, const struct topic_name *name, struct buf *moved) {
+  if (shard_slot_service(c->s->e, key_slot(name->bytes, name->n)) == SLOT_SERVED) return;
+  if (pubsub_item_put(moved, &(struct pubsub_item){.channel = name->bytes, .channel_n = name->n})) conn_drop(c);
+}
+
+/* The names are copied first, because dropping one may close the connection. */
+void unsubscribe_moved_channels(struct conn *c) {
+  struct buf moved = {0};
+  struct pubsub_item m;
+  for (const struct topic_name *t = NULL; !c->closing && (t = subscriber_next(c->pubsub.subscriber, TOPIC_SHARDED, t));)
+    add_if_moved(c, t, &moved);
+  for (size_t at = 0; !c->closing && pubsub_item_next(&moved, &at, &m) == DW_OK;)
+    drop(c, &(struct topic_name){TOPIC_SHARDED, m.channel, m.channel_n});
+  if (moved.len && !subscriptions(c)) delivery_leave(c);
+  buf_free(&moved);
+  conn_said(c);
 }
 
 static enum handled unsubscribe(struct conn *c, const struct cmd *cmd, enum topic_kind kind) {
@@ -237,7 +256,8 @@ static int edit_publish(struct key_command *e, const struct cmd *cmd) {
   if (e->job->news.len >= PUBSUB_WAITING_MAX)
     return dw_fail(DW_INVALID, "a transaction or script can publish at most %u bytes of Pub/Sub messages",
                    PUBSUB_WAITING_MAX);
-  int rc = pubsub_item_put(&e->job->news, &m);
+  int rc = pubsub_is_sharded(&m) ? redirect_check_channel(e->job->server->e, m.channel, m.channel_n) : DW_OK;
+  if (rc == DW_OK) rc = pubsub_item_put(&e->job->news, &m);
   /* The repeat of a numbered transaction publishes its messages again. Nothing does that for other jobs. */
   if (rc == DW_OK && !e->job->message_id.publisher) rc = channels_announce(e->job->channels, &m, &e->job->announcement);
   return rc ? rc : resp_int(e->reply, (long long)channels_audience(e->job->channels, &m));
@@ -302,7 +322,7 @@ static struct cmd_spec specs[] = {
     COMMAND("unsubscribe", -1, SUBSCRIBE_FLAGS, ANY_USER, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Ends this connection's subscriptions to the given channels, or to all channels.", "Not allowed inside MULTI."),
     COMMAND("punsubscribe", -1, SUBSCRIBE_FLAGS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Ends this connection's subscriptions to the given patterns, or to all patterns.", "Not allowed inside MULTI."),
     COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, PERM_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
-            "Sends a message to the channel's subscribers on this node. A primary also sends it to the subscribers on its followers.", "A message can have at most 16 MiB. Clients cannot publish to the channels that Sentinel uses for its events."),
+            "Sends a message to the channel's subscribers on this node. A primary also sends it to the subscribers on its followers, and a shard to those of all shards.", "A message can have at most 16 MiB. Clients cannot publish to the channels that Sentinel uses for its events."),
     COMMAND("ssubscribe", -2, CMD_BAD_MULTI | CMD_PUBSUB, PERM_READ | ON_CHANNELS, cmd_ssubscribe, NULL, NO_KEY, "pubsub", "shardchannel [shardchannel ...]", "Subscribes this connection to the given sharded channels.", "Not allowed inside MULTI. A channel name can have at most 1024 bytes."),
     COMMAND("sunsubscribe", -1, CMD_BAD_MULTI | CMD_PUBSUB, ANY_USER, cmd_sunsubscribe, NULL, NO_KEY, "pubsub", "[shardchannel [shardchannel ...]]", "Ends this connection's subscriptions to the given sharded channels, or to all of them.", "Not allowed inside MULTI."),
     COMMAND("spublish", 3, CMD_PIPELINE, PERM_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "shardchannel message", "Sends a message to the subscribers of a sharded channel, in the same way as PUBLISH.", "The limits of PUBLISH apply."),

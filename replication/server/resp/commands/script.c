@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "engine/conditional/long_write.h"
+#include "engine/shard/shard.h"
 #include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
@@ -22,6 +23,7 @@
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/redirect.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
@@ -93,6 +95,12 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
   if (denial) return refuse(e, cmd, spec, denial);
   if (read_only && (spec->flags & CMD_WRITE || spec->rights & ON_CHANNEL))
     return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
+  if (shard_in_use(e->job->server->e)) {
+    const char *error = command_database_error(cmd, spec);
+    if (error) return resp_error(e->reply, "%s", error);
+    const int rc = redirect_check_script_command(e, cmd, spec);
+    if (rc) return rc;
+  }
   if (e->job->tracker) tracker_add_keys(e->job->tracker, cmd, spec);
   if (monitors_exist(&e->job->server->monitors)) monitor_show(e->job->server, e->db, "lua", cmd);
   return key_command_run(key_command, e, cmd);

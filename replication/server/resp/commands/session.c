@@ -73,6 +73,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->output.mode = REPLY_ON;
   (void)clients_set_label(c, LABEL_NAME, NULL, 0);
   c->asked_sentinel = c->asked_more = false;
+  c->cluster = (struct conn_cluster){0};
   auth_reset(c);
   resp_simple(&c->output.buf, "RESET");
   return HANDLED;

@@ -3,6 +3,7 @@
 #define DW_RESP_COMMANDS_WATCH_H
 
 #include "replication/server/resp/command.h"
+#include "replication/server/resp/shards/command_slots.h"
 #include "wal/base/bytes.h"
 
 #define WATCHED_MAX (1u << 20)  /* maximum size of watches.keys, in bytes */
@@ -11,9 +12,10 @@
 
 struct watches {
   struct buf keys;
-  struct treap_node *index; /* set of namespace and key, which prevents duplicates in `keys` */
-  uint64_t expires_ms;      /* earliest expiry time of a watched key (expiry counts as a change); 0: none */
-  bool refused;             /* a WATCH failed, so the next EXEC must fail */
+  struct treap_node *index;     /* set of namespace and key, which prevents duplicates in `keys` */
+  uint64_t expires_ms;          /* earliest expiry time of a watched key (expiry counts as a change); 0: none */
+  bool refused;                 /* a WATCH failed, so the next EXEC must fail */
+  struct used_slots redirected; /* of a WATCH that was sent to another node (shards/redirect.c) */
 };
 
 void watches_clear(struct watches *); /* Removes all keys, frees their memory and clears `refused`. */

@@ -420,6 +420,7 @@ void job_attach(struct job *j, struct conn *c) {
   j->db = c->db;
   j->server = c->s;
   j->routed = c->routed;
+  j->used = c->cluster.used;
   j->wraps = !j->array && c->current.spec->flags & CMD_WRAPS;
   if (!j->array) {
     const struct cmd cmd = job_command(j, 0);
@@ -497,6 +498,7 @@ static int run_commands(struct job *j, struct key_command *e) {
   j->was_refused = false;
   if (j->libraries.needed) job_libraries_begin_run(&j->libraries);
   e->db = j->db;
+  e->used = j->used;
   e->sums = e->log ? &sums : NULL;
   int rc = j->array ? resp_array(e->reply, j->count) : DW_OK;
   for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {

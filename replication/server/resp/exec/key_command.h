@@ -53,6 +53,7 @@ struct job {
   struct channels *channels;         /* borrowed from the server */
   struct resp_server *server;        /* set by job_attach */
   bool routed;                       /* the client is a router */
+  struct used_slots used;            /* on a shard: the slots of the keys that its commands name */
   struct write_stream *stream;       /* the connection's */
   struct user *user;                 /* a reference to the user whose permissions scripts have; NULL: no restrictions */
   const struct conn *audit_conn;     /* the connection to name in the audit log if a script is denied a command */

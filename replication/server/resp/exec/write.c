@@ -180,6 +180,7 @@ static void say(struct conn *c, struct pending_write *p) {
   if (p->rc) {
     if (p->rc == DW_TIMEOUT && p->lsn) c->last_lsn = p->lsn;
     const struct dw_message why = failure_of(p);
+    c->cluster.used = p->used;
     reply_rc(c, p->rc, &why);
     return;
   }
@@ -334,6 +335,7 @@ static struct pending_write *pending_create(struct conn *c, const struct cmd *cm
   p->proto = c->proto;
   p->bytes = bytes;
   p->token = c->tokens.current;
+  p->used = c->cluster.used;
   stats_write_begins(p, cmd, 1);
   return p;
 }

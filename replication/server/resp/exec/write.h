@@ -7,6 +7,7 @@
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/shards/command_slots.h"
 #include "wal/base/status.h"
 
 #define NOTED_BYTES 32u
@@ -37,10 +38,11 @@ struct pending_write {
   char *error; /* the message for rc; NULL if there was no memory for it */
   enum error_reason reason;
   uint16_t slot;
-  struct buf reply; /* sent if rc is DW_OK; empty means +OK */
-  bool publishes;   /* `reply` is a pubsub_item and its message_id, published when the entry reaches the head */
-  size_t counted;   /* this entry's share of the connection's queue.bytes */
-  struct job *job;  /* produces the reply; NULL if the reply already exists */
+  struct used_slots used; /* by the command, on a shard */
+  struct buf reply;       /* sent if rc is DW_OK; empty means +OK */
+  bool publishes;         /* `reply` is a pubsub_item and its message_id, published when the entry reaches the head */
+  size_t counted;         /* this entry's share of the connection's queue.bytes */
+  struct job *job;        /* produces the reply; NULL if the reply already exists */
   struct loaded_keys *loaded; /* a reference to the keys that were loaded for the job; may be NULL */
   struct waiter *waiter;      /* set if the job may wait for keys (blocking/blocking.h) */
   enum resp_proto proto;

@@ -22,6 +22,7 @@
 #include "replication/server/resp/pubsub/recovery.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/broadcast.h"
 #include "wal/base/status.h"
 
 #define UNREAD_LONG (UNREAD_MAX / 4)
@@ -49,7 +50,8 @@ static uint64_t clock_ms(void) {
 int delivery_start(struct resp_server *s) {
   s->delivery.relaying = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
   s->delivery.channels = channels_create(s->loop_count, wake_loop, s, clock_ms, &s->memory);
-  if (!s->delivery.channels) return dw_fail_nomem(0);
+  s->delivery.broadcast = broadcast_create(s);
+  if (!s->delivery.channels || !s->delivery.broadcast) return dw_fail_nomem(0);
   s->delivery.node = engine_replication(s->e);
   pubsub_relay_listen(s->delivery.node, on_heard, s);
   return DW_OK;
@@ -63,7 +65,7 @@ void delivery_metrics(struct resp_server *s, struct resp_metrics *m) {
   m->channels = channels_topics(s->delivery.channels, TOPIC_CHANNEL);
   m->patterns = channels_topics(s->delivery.channels, TOPIC_PATTERN);
   m->slow_subscribers_total = atomic_load(&s->delivery.slow_disconnect);
-  m->messages_dropped_total = pubsub_relay_dropped(s->delivery.node);
+  m->messages_dropped_total = pubsub_relay_dropped(s->delivery.node) + broadcast_dropped(s->delivery.broadcast);
 }
 
 static void from_the_primary(struct resp_server *s) {
@@ -77,6 +79,9 @@ static void from_the_primary(struct resp_server *s) {
 
 size_t delivery_publish(struct conn *c, const struct pubsub_item *m, const struct message_id *id) {
   struct resp_server *s = c->s;
+  if (shard_in_use(s->e) && !pubsub_is_sharded(m) && !message_is_repeat(id) &&
+      broadcast_publish(c->l, m, !c->routed && server_role(s) != DW_PRIMARY))
+    return channels_audience(s->delivery.channels, m);
   /* Relay first, so that a local subscriber's response cannot overtake it. Followers may already have a repeat. */
   if (!message_is_repeat(id)) pubsub_relay_publish(s->delivery.node, m);
   if (message_is_repeat(id)) from_the_primary(s); /* the direct_filter must know what the former primary has relayed */

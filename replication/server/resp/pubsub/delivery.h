@@ -6,6 +6,8 @@
  *   channels.h -> each subscriber's loop -> its output buffer
  *   pubsub_relay.h -> each follower -> its first loop -> its channels.h
  *
+ * A shard also sends it to the other shards (shards/broadcast.h).
+ *
  * The node itself publishes on +switch-master. While a loop has subscribers, its timer checks for a new primary.
  *
  * A subscriber either receives every message or is disconnected. It is disconnected if more than UNREAD_MAX bytes
@@ -39,6 +41,8 @@ bool take_transaction_id(struct conn *, const struct cmd *);
 int repeat_transaction_messages(struct job *);
 
 /* Call the following functions on the connection's loop. */
+/* Ends its subscriptions to the sharded channels whose slots this shard does not serve, and tells the client. */
+void unsubscribe_moved_channels(struct conn *);
 /* Returns the number of matching subscriptions on this node. */
 size_t delivery_publish(struct conn *, const struct pubsub_item *, const struct message_id *);
 /* Call after it has committed. `token_lsn` is the LSN of that commit, or 0 if the job has no token. */

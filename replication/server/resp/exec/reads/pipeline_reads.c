@@ -220,6 +220,7 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
                               .job = j,
                               .proto = c->proto,
                               .bytes = argument_bytes,
+                              .used = c->cluster.used,
                               .ordered = {.state = ORDERED_FINAL, .estimate = expected}};
   stats_write_begins(p, cmd, 1);
   job_attach(j, c);

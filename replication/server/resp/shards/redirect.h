@@ -1,0 +1,31 @@
+/* Sends clients to the node that serves their keys. README.md has the rules. Call the functions on the connection's
+ * loop, unless a comment says otherwise. */
+#ifndef DW_RESP_SHARDS_REDIRECT_H
+#define DW_RESP_SHARDS_REDIRECT_H
+
+#include "dabbawal.h"
+#include "replication/server/resp/command.h"
+#include "wal/base/status.h"
+
+struct buf;
+
+enum redirect_verdict {
+  REDIRECT_NONE,    /* the command may run */
+  REDIRECT_WAITS,   /* the loop's timer dispatches it again */
+  REDIRECT_REFUSED, /* it has got an error */
+  REDIRECT_ANSWERED /* likewise, but the error does not affect a later transaction */
+};
+/* Checks a permitted command on a shard, and sets the connection's `cluster.used`. */
+enum redirect_verdict redirect_check(struct conn *, const struct cmd *, const struct cmd_spec *);
+
+/* Appends the reply to DW_WRONG_SHARD. */
+void redirect_reply(struct conn *, struct buf *out, const struct dw_message *why);
+/* For a command that had no effect because this node is not the primary. Appends MOVED and returns true, unless the
+ * command has no slot or the client expects the refusal of an ordinary cluster. */
+bool redirect_to_primary(struct conn *, struct buf *out);
+
+/* These two are for a job on a shard, on any thread. They return DW_OK or DW_WRONG_SHARD, which fails the whole job. */
+int redirect_check_script_command(struct key_command *, const struct cmd *, const struct cmd_spec *);
+int redirect_check_channel(dw_engine *, const uint8_t *sharded_channel, size_t n); /* also if it is not a shard */
+
+#endif
