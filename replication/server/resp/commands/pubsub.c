@@ -256,7 +256,8 @@ static int edit_publish(struct key_command *e, const struct cmd *cmd) {
   if (e->job->news.len >= PUBSUB_WAITING_MAX)
     return dw_fail(DW_INVALID, "a transaction or script can publish at most %u bytes of Pub/Sub messages",
                    PUBSUB_WAITING_MAX);
-  int rc = pubsub_is_sharded(&m) ? redirect_check_channel(e->job->server->e, m.channel, m.channel_n) : DW_OK;
+  /* Dispatch does not redirect a job with a token, which runs in log order. */
+  int rc = e->log && pubsub_is_sharded(&m) ? redirect_check_channel(e->job->server->e, m.channel, m.channel_n) : DW_OK;
   if (rc == DW_OK) rc = pubsub_item_put(&e->job->news, &m);
   /* The repeat of a numbered transaction publishes its messages again. Nothing does that for other jobs. */
   if (rc == DW_OK && !e->job->message_id.publisher) rc = channels_announce(e->job->channels, &m, &e->job->announcement);

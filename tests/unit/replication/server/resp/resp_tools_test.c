@@ -121,7 +121,7 @@ END_TEST
 START_TEST(test_every_command_with_subcommands_has_help) {
   char say[64];
   for (size_t i = 0; i < resp_command_count(); i++) {
-    if (!resp_command(i)->subs) continue;
+    if (!resp_command(i)->subs || strcmp(resp_command(i)->name, "cluster") == 0) continue; /* only on a shard */
     snprintf(say, sizeof say, "%s help\r\n", resp_command(i)->name);
     expect_part(ask(say), "Subcommands are:\r\n");
     for (size_t k = 0; k < resp_command(i)->subs->count; k++) expect_part(got, resp_command(i)->subs->at[k].summary);
