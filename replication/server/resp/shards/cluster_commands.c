@@ -10,7 +10,6 @@
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/shards/topology.h"
 
-#define HAND_OVER_WAIT_MS 250u
 #define NOT_A_SHARD "ERR This instance has cluster support disabled"
 
 struct slot_range {
@@ -41,10 +40,10 @@ static bool is_listed(const struct shard_map *map, unsigned index) {
 /* Runs a subcommand that describes the map. During a hand-over to this shard it waits a moment, because the source may
  * already send clients here. */
 static enum handled describe(struct conn *c, void (*reply)(struct conn *, const struct shard_map *)) {
+  if (!c->txn.open && topology_awaits_hand_over(c)) return HANDLE_LATER;
   const struct shard_map *map = topology_map(c->l);
   if (!map) return conn_error(c, "OOM out of memory; cannot describe the shards");
   if (!map->count) return conn_error(c, NOT_A_SHARD);
-  if (map->import.phase == IMPORT_READY && !c->txn.open && wait_more(c, HAND_OVER_WAIT_MS)) return HANDLE_LATER;
   reply(c, map);
   return HANDLED;
 }

@@ -77,7 +77,7 @@ bool redirect_to_primary(struct conn *c, struct buf *out) {
 struct request {
   struct used_slots used;
   enum slot_service service; /* of used.slot, which is one that is not served if there is one */
-  bool writes;
+  bool writes, has_script;
 };
 
 static void note_service(dw_engine *e, struct request *r, uint16_t slot) {
@@ -92,6 +92,7 @@ static void add_command(dw_engine *e, struct request *r, const struct cmd *cmd, 
   struct used_slots own = {0};
   command_add_slots(cmd, spec, &own);
   r->writes |= command_flags(cmd, spec) & CMD_WRITE || cmd_is(cmd, 0, "watch") || cmd_is(cmd, 0, "spublish");
+  r->has_script |= spec->flags & CMD_SCRIPT;
   if (!own.any) return;
   used_slots_add(&r->used, own.slot);
   note_service(e, r, own.slot);
@@ -195,7 +196,8 @@ static enum redirect_verdict check(struct conn *c, const struct cmd *cmd, const 
     return REDIRECT_REFUSED;
   }
   c->cluster.used = r.used;
-  if (!r.used.any) return REDIRECT_NONE;
+  if (!r.used.any) /* a script may still use an arriving slot */
+    return r.has_script && !is_queued && topology_awaits_hand_over(c) ? REDIRECT_WAITS : REDIRECT_NONE;
   struct route_facts facts = {r.service, needs_other_node(c, cmd, r.writes), .is_queued = is_queued};
   facts.knows_primary = facts.needs_primary && *topology_own_primary(c->l);
   facts.has_token = r.service != SLOT_SERVED && (is_wrapped || has_token(c, cmd, spec, is_exec));

@@ -5,9 +5,12 @@
 
 #include "engine/core/engine.h"
 #include "engine/shard/shard.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
+
+#define HAND_OVER_WAIT_MS 250u
 
 const struct shard_map *topology_map(struct resp_loop *l) {
   const uint64_t changes = shard_changes(l->s->e);
@@ -16,6 +19,11 @@ const struct shard_map *topology_map(struct resp_loop *l) {
   shard_map_copy(l->s->e, l->shard_map);
   l->shard_map_changes = changes;
   return l->shard_map;
+}
+
+bool topology_awaits_hand_over(struct conn *c) {
+  const struct shard_map *map = topology_map(c->l);
+  return map && map->import.phase == IMPORT_READY && wait_more(c, HAND_OVER_WAIT_MS);
 }
 
 bool topology_has_other_shards(const struct shard_map *map) {

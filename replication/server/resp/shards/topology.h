@@ -26,6 +26,8 @@ struct cluster_shard {
 /* Returns the loop's copy of the newest map, which is valid until the loop's next call. NULL: out of memory, with a
  * message. */
 const struct shard_map *topology_map(struct resp_loop *);
+/* During a hand-over to this shard, returns true for a short time. The timer then dispatches the command again. */
+bool topology_awaits_hand_over(struct conn *);
 bool topology_has_other_shards(const struct shard_map *); /* that are not removed */
 void topology_shard(struct conn *, const struct shard_map *, unsigned index, struct cluster_shard *out);
 /* Finds a shard's primary, without its id. Returns false if it is unknown. */
