@@ -1,7 +1,7 @@
 /* Tests the pure parts of policies: the prefix table and the rules for writes. */
 #include <string.h>
 
-#include "engine/policy/policy.h"
+#include "engine/policy/policy_record.h"
 #include "engine/settings/prefix_table.h"
 #include "tests/support/check_main.h"
 
@@ -94,6 +94,30 @@ START_TEST(a_policy_that_the_cluster_cannot_keep_is_refused) {
 }
 END_TEST
 
+#define PREFIX(text, ...)                                                                                              \
+  { .name = text, .name_len = sizeof text - 1, __VA_ARGS__ }
+#define RECORD(...)                                                                                                    \
+  (&(struct policy_record){0, sizeof((dw_policy[]){__VA_ARGS__}) / sizeof(dw_policy), (dw_policy[]){__VA_ARGS__}})
+
+START_TEST(another_cluster_must_protect_each_key_as_well) {
+  const struct policy_record *ours =
+      RECORD(PREFIX("log", .mode = DW_ASYNC), PREFIX("pay", .mode = DW_SYNC, .acks = 2, .ack_regions = 1));
+  const struct policy_record *enough[] = {ours, RECORD(PREFIX("", .mode = DW_SYNC, .acks = 3, .ack_regions = 1),
+                                                       PREFIX("pay:", .priority = DW_POLICY_BULK))};
+  const struct policy_record *weaker[] = {
+      &(struct policy_record){0},
+      RECORD(PREFIX("pay", .mode = DW_SYNC, .acks = 2)),
+      RECORD(PREFIX("pay", .mode = DW_SYNC, .ack_regions = 1)),
+      RECORD(PREFIX("pay:", .mode = DW_SYNC, .acks = 2, .ack_regions = 1)),
+      RECORD(PREFIX("pay", .kind = DW_POLICY_USER, .mode = DW_SYNC, .acks = 2, .ack_regions = 1)),
+      RECORD(PREFIX("pay", .mode = DW_SYNC, .acks = 2, .ack_regions = 1), PREFIX("pay:test", .mode = DW_ASYNC))};
+  for (size_t i = 0; i < sizeof enough / sizeof *enough; i++)
+    ck_assert_int_eq(policy_record_check_other(ours, enough[i], "it"), DW_OK);
+  for (size_t i = 0; i < sizeof weaker / sizeof *weaker; i++)
+    ck_assert_int_eq(policy_record_check_other(ours, weaker[i], "it"), DW_INVALID);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("engine_policy_rules");
   TCase *c = tcase_create("core");
@@ -101,6 +125,7 @@ int main(void) {
   tcase_add_test(c, a_writer_cannot_undercut_the_strictest_policy);
   tcase_add_test(c, a_policy_replaces_the_default_only_if_it_covers_all_keys);
   tcase_add_test(c, a_policy_that_the_cluster_cannot_keep_is_refused);
+  tcase_add_test(c, another_cluster_must_protect_each_key_as_well);
   suite_add_tcase(s, c);
   return check_main(s);
 }
