@@ -7,7 +7,6 @@
 #include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
-#include "engine/erasure/shards.h"
 #include "engine/collections/peek.h"
 #include "engine/expiry/ttl.h"
 #include "engine/format/features.h"

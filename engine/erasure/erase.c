@@ -12,7 +12,6 @@
 #include "engine/core/store_ref.h"
 #include "engine/erasure/id_list.h"
 #include "engine/erasure/internal.h"
-#include "engine/erasure/shards.h"
 #include "engine/format/features.h"
 #include "engine/shard/shard.h"
 #include "wal/base/minmax.h"

@@ -20,6 +20,7 @@
 #include "dabbawal_collections.h"
 #include "engine/erasure/record.h"
 #include "engine/conditional/conditional_write.h"
+#include "engine/shard/shard_map.h"
 
 /* ---- for a restore --------------------------------------------------------------------------------- */
 
@@ -78,6 +79,8 @@ struct kept_keys {
 /* Fills an empty list with one for each erasure for which dw_erasure_kept_keys is not 0. The caller frees it. */
 int erasures_kept_keys(dw_engine *, struct buf *list);
 uint64_t kept_keys_of(const struct buf *list, const char *id);
+/* Gets this shard's name if it knows of other shards, also removed ones, and otherwise "". Errors: DW_NO_MEMORY. */
+int erasure_get_shard(dw_engine *, char name[SHARD_NAME_BYTES]);
 const char *erasure_state_name(dw_erasure_state);
 
 #endif

@@ -151,6 +151,13 @@ struct merge_state;
 bool linked_drop_older(const struct merge_state *, const struct merge_rows *names, const struct erasure *,
                        struct slice key, struct merge_record *);
 
+/* ---- shards.c -------------------------------------------------------------------------------------- */
+
+bool erasure_key_is_copy(dw_engine *, struct slice key); /* true if this shard does not serve the key */
+int erasure_check_only_shard(dw_engine *);               /* returns DW_INVALID if erasure_get_shard finds a name */
+/* Deletes those of the queued keys that are copies, in a commit that feeds report as `slot_out`. They stay queued. */
+int erasure_delete_copies(struct cleanup *);
+
 /* ---- purge.c and diverged_files.c ------------------------------------------------------------------ */
 
 /* Advances this node's purge for the erasures up to cleaned_lsn. Sets *reason if it is not complete. */

@@ -1,6 +1,4 @@
-/* See shards.h. */
-#include "engine/erasure/shards.h"
-
+/* What an erasure does differently on a shard. engine/shard/POLICY.md has the rules. */
 #include <stdlib.h>
 
 #include "engine/collections/encoding.h"

@@ -6,7 +6,6 @@
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
-#include "engine/erasure/shards.h"
 #include "engine/log_readers/log_readers.h"
 #include "engine/residency/residency_rules.h"
 #include "replication/archive/backup/retention_policy.h"
