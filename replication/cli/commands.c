@@ -13,7 +13,7 @@ GROUP(watching, cli_status, cli_top, cli_doctor, cli_config, cli_checksum);
 GROUP(roles, cli_roles, cli_rejoin, cli_drill, cli_member, cli_cluster, cli_plan, cli_forget, cli_new_identity,
       cli_declare_copy, cli_failover, cli_upgrade);
 GROUP(data, cli_load, cli_cutover, cli_export, cli_diff, cli_feed, cli_policy, cli_consumer, cli_wal, cli_diverged);
-GROUP(links, cli_link, cli_merge, cli_conflicts, cli_prepared);
+GROUP(links, cli_shard, cli_link, cli_merge, cli_conflicts, cli_prepared);
 GROUP(backups, cli_backup, cli_backups, cli_restore, cli_hold, cli_archive);
 GROUP(security, cli_user, cli_erase, cli_erasure, cli_keys, cli_residency, cli_certs, cli_audit);
 

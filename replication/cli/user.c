@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "replication/cli/request.h"
+#include "replication/cli/shards/all_shards.h"
 #include "replication/failover/connect/password_input.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -69,22 +70,32 @@ static int expect(const struct request *a, bool there) {
                   there ? "" : " already");
 }
 
-static int add_password(const struct request *a, struct words *w) {
-  struct secret password, again;
-  int rc = a->password_file ? secret_from_file(a->password_file, &password)
-                            : secret_from_environment("DABBAWAL_NEW_PASSWORD", &password);
+/* The password is read once, also for --all-shards. */
+static struct secret new_password;
+static bool has_new_password;
+
+static int read_password(const struct request *a) {
+  struct secret again;
+  int rc = a->password_file ? secret_from_file(a->password_file, &new_password)
+                            : secret_from_environment("DABBAWAL_NEW_PASSWORD", &new_password);
   if (rc == DW_NOT_FOUND && !a->password_file) {
-    rc = secret_from_terminal("New password: ", &password);
+    rc = secret_from_terminal("New password: ", &new_password);
     if (rc == DW_OK) rc = secret_from_terminal("Repeat the password: ", &again);
-    if (rc == DW_OK && strcmp(password.text, again.text) != 0) rc = dw_fail(DW_INVALID, "the passwords do not match");
+    if (rc == DW_OK && strcmp(new_password.text, again.text) != 0)
+      rc = dw_fail(DW_INVALID, "the passwords do not match");
   }
-  if (rc == DW_OK) add(w, ">", password.text);
-  secret_wipe(&password);
   secret_wipe(&again);
-  if (rc == DW_OK) return EXIT_OK;
-  return cli_fail("user", EXIT_CONFIG,
-                  "cannot read the new password from --new-password-file, DABBAWAL_NEW_PASSWORD or the terminal: %s",
-                  dw_last_error());
+  return rc;
+}
+
+static int add_password(const struct request *a, struct words *w) {
+  if (!has_new_password && read_password(a))
+    return cli_fail("user", EXIT_CONFIG,
+                    "cannot read the new password from --new-password-file, DABBAWAL_NEW_PASSWORD or the terminal: %s",
+                    dw_last_error());
+  has_new_password = true;
+  add(w, ">", new_password.text);
+  return EXIT_OK;
 }
 
 static void add_rights(struct words *w, const char *sign, unsigned rights) {
@@ -263,7 +274,7 @@ struct verb {
 
 static struct request flag;
 
-static int run(struct cli_call *c) {
+static int run_on_node(struct cli_call *c) {
   const struct verb *verb = c->command->data;
   struct request a = flag;
   const unsigned all = verb->run != user_revoke ? PERMS_OF_COMMANDS : a.keys || a.channels ? READ_AND_WRITE : PERMS_ALL;
@@ -272,6 +283,13 @@ static int run(struct cli_call *c) {
   if ((c->word[2] && !a.commands && !parse_rights(c->word[2], all, &a.rights)) || !check_words(&a)) return EXIT_CONFIG;
   a.node = cli_address(c, c->word[0]);
   return a.node ? verb->run(&a) : EXIT_CONFIG;
+}
+
+static int run(struct cli_call *c) {
+  const int code = all_shards_if_asked(c, run_on_node);
+  secret_wipe(&new_password);
+  has_new_password = false;
+  return code;
 }
 
 /* clang-format off */
@@ -292,25 +310,27 @@ cli_table cli_user = {
    USER_NODE USER_RIGHTS USER_PASSWORD " See docs/operations/security/users.md.",
    FLAGS(USER_PATTERNS,
          NEW_PASSWORD,
-         SWITCH("--no-password", flag.no_password, "set no password; the user logs in with a client certificate only")),
+         SWITCH("--no-password", flag.no_password, "set no password; the user logs in with a client certificate only"),
+         ALL_SHARDS),
    VERB(user_add), .family = &family},
   {"user", "grant", "NODE NAME RIGHTS", 3, 3, run, CLI_ACTS | CLI_DIALS, "grant permissions to a user",
-   "Grants permissions to a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS), VERB(user_grant)},
+   "Grants permissions to a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS, ALL_SHARDS), VERB(user_grant)},
   {"user", "revoke", "NODE NAME RIGHTS", 3, 3, run, CLI_ACTS | CLI_DIALS, "revoke permissions from a user",
-   "Revokes permissions from a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS), VERB(user_revoke)},
+   "Revokes permissions from a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS, ALL_SHARDS), VERB(user_revoke)},
   {"user", "deny", "NODE NAME COMMANDS", 3, 3, run, CLI_ACTS | CLI_DIALS, "deny individual commands to a user",
-   "Denies Redis commands to a user. COMMANDS is a list such as flushall,config|set,@dangerous." USER_NODE, NO_FLAGS,
-   VERB(user_deny)},
+   "Denies Redis commands to a user. COMMANDS is a list such as flushall,config|set,@dangerous." USER_NODE,
+   FLAGS(ALL_SHARDS), VERB(user_deny)},
   {"user", "allow", "NODE NAME COMMANDS", 3, 3, run, CLI_ACTS | CLI_DIALS, "allow individual commands to a user",
    "Undoes `user deny` for these commands. A command that is not denied is allowed even if the user lacks its "
    "permission, within the user's key and channel patterns."
-   USER_NODE, NO_FLAGS, VERB(user_allow)},
+   USER_NODE, FLAGS(ALL_SHARDS), VERB(user_allow)},
   {"user", "password", "NODE NAME", 2, 2, run, CLI_ACTS | CLI_DIALS, "set a user's password",
    "Gives a user a new password." USER_NODE USER_PASSWORD,
    FLAGS(NEW_PASSWORD,
-         SWITCH("--keep", flag.keep, "keep the user's existing passwords valid as well")), VERB(user_password)},
+         SWITCH("--keep", flag.keep, "keep the user's existing passwords valid as well"),
+         ALL_SHARDS), VERB(user_password)},
   {"user", "delete", "NODE NAME", 2, 2, run, CLI_ACTS | CLI_DIALS, "delete a user",
-   "Deletes a user." USER_NODE, NO_FLAGS, VERB(user_delete)},
+   "Deletes a user." USER_NODE, FLAGS(ALL_SHARDS), VERB(user_delete)},
   {"user", "list", "NODE", 1, 1, run, CLI_ACTS | CLI_DIALS, "list users and their permissions",
    "Lists the users and their permissions. NODE is a node's --resp port or data directory.", NO_FLAGS, VERB(user_list)},
   {0}};

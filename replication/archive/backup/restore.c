@@ -185,6 +185,7 @@ static int fetch_base(struct run *r) {
   if (rc == DW_OK) rc = key_ring_take_file(r->env, restore_dir_store(r->restore_dir), merge_keys, r->keys);
   if (rc == DW_OK && r->opt->prove) rc = prove_base(r, &b);
   r->report->checksum = b.checksum;
+  r->report->features = b.copy.features;
   buf_free(&bytes);
   base_free(&b);
   return rc;
@@ -196,6 +197,7 @@ static int fetch_base(struct run *r) {
 static int take_block(struct run *r, struct wal_block *b) {
   const dw_lsn stop = r->plan.stop_lsn;
   r->done += block_total_bytes(&b->h);
+  r->report->features |= b->h.flags & BLOCK_FEATURES;
   const int rc = encryption_collect_keys(r->keys, b);
   if (rc) return rc;
   if (block_last_lsn(&b->h) <= stop) return restore_dir_append(r->restore_dir, b);

@@ -44,6 +44,7 @@ struct restore_report {
   struct hash128 checksum; /* from the base backup's manifest */
   struct hash128 cluster;
   uint64_t node_id;
+  uint32_t features;  /* the BLOCK_FEATURE_* flags of the base backup and of the log that was read */
   uint64_t frozen_ns; /* the time at which expiry is frozen; 0 if it is not frozen */
 };
 

@@ -13,6 +13,7 @@
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
 #include "wal/base/rfc3339.h"
+#include "wal/format.h"
 
 #define COMMAND_MS 30000u
 
@@ -58,6 +59,9 @@ static void say_result(const char *dir, const struct restore_options *opt, const
   if (r->frozen_ns)
     printf("key expiry is frozen at %s: no key expires until you run `dabbawal go-on HOST:PORT`\n",
            rfc3339_format(r->frozen_ns).text);
+  if (!opt->rejoin && r->features & BLOCK_FEATURE_SHARDING)
+    puts("a restored shard serves no key at first. To replace the original shard, start it and run `dabbawal shard "
+         "confirm HOST:PORT`. To read it as a separate copy, run `dabbawal shard leave HOST:PORT --force` instead");
 }
 
 static int restore(struct archive_cli *u, const char *dir, const struct restore_options *opt) {

@@ -1,5 +1,6 @@
 /* `dabbawal policy` shows and changes the policies, through DW.POLICY. */
 #include "replication/cli/request.h"
+#include "replication/cli/shards/all_shards.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/status_fields.h"
@@ -47,7 +48,7 @@ static int list(struct cli_call *c) {
 }
 
 /* The row's data is the subcommand of DW.POLICY. */
-static int change(struct cli_call *c) {
+static int change_cluster(struct cli_call *c) {
   const char *words[4 + POLICY_SETTINGS + 1] = {"DW.POLICY", c->command->data, flag.for_user ? "USER" : "PREFIX"};
   dw_policy policy = {0};
   for (size_t i = 1; i < c->count; i++) {
@@ -56,6 +57,10 @@ static int change(struct cli_call *c) {
     words[2 + i] = c->word[i];
   }
   return cli_change(c, words);
+}
+
+static int change(struct cli_call *c) {
+  return all_shards_if_asked(c, change_cluster);
 }
 
 /* clang-format off */
@@ -72,8 +77,9 @@ cli_table cli_policy = {
    "overload-staleness=TIME allows reads that stale under overload. priority=critical|normal|bulk decides which writes "
    "are delayed first under overload. write-rate=N limits a user to N writes per second.",
    FLAGS(SWITCH("--for-user", flag.for_user,
-                "PREFIX is the name of a user, and the policy is for that user's commands")), .data = "SET"},
+                "PREFIX is the name of a user, and the policy is for that user's commands"),
+         ALL_SHARDS), .data = "SET"},
   {"policy", "remove", "NODE PREFIX", 2, 2, change, CLI_ACTS | CLI_DIALS, "remove a policy",
    "Removes the policy for exactly this prefix.",
-   FLAGS(SWITCH("--for-user", flag.for_user, "PREFIX is the name of a user")), .data = "REMOVE"},
+   FLAGS(SWITCH("--for-user", flag.for_user, "PREFIX is the name of a user"), ALL_SHARDS), .data = "REMOVE"},
   {0}};

@@ -15,6 +15,7 @@
 
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/deployment.h"
 #include "replication/server/config/config.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
@@ -124,6 +125,16 @@ static struct {
   bool force;
 } flag;
 
+/* The note goes to stderr, because scripts read the node's answer from stdout. */
+static void advise_confirmation(const char *address) {
+  struct shard_map *map;
+  if (cluster_read_map(address, &map) || !map) return;
+  if (!map->is_confirmed)
+    cli_wrong("promote", "shard %s serves no slot until you run: dabbawal shard confirm %s",
+              map->shards[map->self].name, address);
+  free(map);
+}
+
 static int promote(struct cli_call *c) {
   char words[200] = "DW.PROMOTE";
   unsigned lag_ms, timeout_ms;
@@ -132,7 +143,9 @@ static int promote(struct cli_call *c) {
       !take_ms("promote", "--timeout", flag.timeout, &timeout_ms))
     return EXIT_CONFIG;
   if (lag_ms) snprintf(words + strlen(words), sizeof words - strlen(words), " MAXLAG %u", lag_ms);
-  return cli_address(c, c->word[0]) ? call("promote", c->address, words, timeout_ms) : EXIT_CONFIG;
+  const int code = cli_address(c, c->word[0]) ? call("promote", c->address, words, timeout_ms) : EXIT_CONFIG;
+  if (code == EXIT_OK) advise_confirmation(c->address);
+  return code;
 }
 
 static int follow(struct cli_call *c) {

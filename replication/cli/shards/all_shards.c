@@ -1,0 +1,40 @@
+/* See all_shards.h. */
+#include "replication/cli/shards/all_shards.h"
+
+#include <stdlib.h>
+
+#include "replication/cli/shards/deployment.h"
+#include "replication/server/config/config.h"
+
+bool all_shards_flag;
+
+static int run_on(const struct cli_call *c, const struct deployed_shard *s, int (*run)(struct cli_call *)) {
+  struct cli_call one = *c;
+  one.word[0] = s->primary;
+  one.address = NULL;
+  printf("%s: ", s->entry.name);
+  fflush(stdout);
+  const int code = s->map ? run(&one) : cli_fail(c->name, EXIT_RUNTIME, "%s", s->error.text);
+  if (code) printf("FAILED on shard %s\n", s->entry.name);
+  free(one.address);
+  return code;
+}
+
+int all_shards_run(struct cli_call *c, int (*run)(struct cli_call *)) {
+  struct deployment *d;
+  if (deployment_look(c->word[0], &d)) return cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
+  if (!d) return run(c);
+  const size_t count = d->count;
+  size_t failed = 0;
+  int code = EXIT_OK;
+  for (size_t i = 0; i < count && code != EXIT_CONFIG; i++) /* invalid arguments are the same for all shards */
+    failed += (code = run_on(c, &d->shards[i], run)) != EXIT_OK;
+  deployment_free(d);
+  fflush(stdout);
+  if (code == EXIT_CONFIG || !failed) return code;
+  return cli_fail(c->name, EXIT_RUNTIME, "the command failed on %zu of %zu shards", failed, count);
+}
+
+int all_shards_if_asked(struct cli_call *c, int (*run)(struct cli_call *)) {
+  return all_shards_flag ? all_shards_run(c, run) : run(c);
+}

@@ -1,0 +1,146 @@
+/* `dabbawal shard status`. It builds the JSON, and prints the text from that. README.md describes the fields. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/shards/differences.h"
+#include "replication/cli/shards/shard_command.h"
+#include "replication/server/status/status_fields.h"
+#include "replication/util/json.h"
+#include "replication/util/text.h"
+
+#define STATUS_MS 5000u
+
+cJSON *shard_read_status(const struct deployed_shard *s) {
+  cJSON *status = NULL;
+  if (s->map) (void)cli_request_json(s->primary, STATUS_MS, "DW.SHARD STATUS", &status);
+  return status;
+}
+
+struct progress_text shard_describe_move(const cJSON *status) {
+  const cJSON *move = field_object(status, "move");
+  const double seen = field_number(move, "source_keys"), total = field_number(move, "source_keys_total");
+  struct progress_text out = {"the progress is unknown"};
+  char detail[60] = "";
+  if (!move) return out;
+  if (field_is(move, "stage", "snapshot") && total > 0)
+    snprintf(detail, sizeof detail, " %.0f%%", seen < total ? 100 * seen / total : 100);
+  if (field_is(move, "stage", "catching-up"))
+    snprintf(detail, sizeof detail, ", %.0f commits behind", field_number(move, "lag_commits"));
+  snprintf(out.text, sizeof out.text, "%.20s%s, %.0f keys and %s copied%s%.350s", field_text(move, "stage"), detail,
+           field_number(move, "keys"), words_bytes(field_number(move, "bytes")).text,
+           *field_text(move, "error") ? "; " : "", field_text(move, "error"));
+  text_printable(out.text);
+  return out;
+}
+
+/* ---- JSON -------------------------------------------------------------------------------------------- */
+
+static bool add_slots(cJSON *o, const char *name, const struct slot_set *slots) {
+  char *list = slots_format(slots);
+  const bool ok = list && cJSON_AddStringToObject(o, name, list);
+  free(list);
+  return ok;
+}
+
+static bool add_slots_in_state(cJSON *o, const char *name, const struct shard_map *map, enum slot_state state) {
+  struct slot_set slots = {0};
+  if (map) shard_map_slots(map, state, &slots);
+  return add_slots(o, name, &slots);
+}
+
+/* A shard that does not serve now is shown with the slots that wait for it. */
+static void slots_of(const struct deployment *d, const struct deployed_shard *s, struct slot_set *slots) {
+  deployment_slots(d, (size_t)(s - d->shards), slots);
+  for (unsigned slot = 0; !s->is_confirmed && slot < SLOT_COUNT; slot++)
+    if (d->server[slot] == DEPLOYMENT_NOBODY && shard_last_owner(d, slot) == s) slot_set_add(slots, slot);
+}
+
+static bool add_reported(cJSON *o, const struct deployed_shard *s) {
+  cJSON *status = shard_read_status(s), *move = cJSON_DetachItemFromObject(status, "move");
+  cJSON *unreached = cJSON_AddArrayToObject(o, "cannot_reach");
+  const cJSON *view;
+  bool ok = unreached && (move ? cJSON_AddItemToObject(o, "move", move) : json_null(o, "move"));
+  if (!ok) cJSON_Delete(move);
+  cJSON_ArrayForEach(view, field_list(status, "shards")) {
+    if (!field_false(view, "reachable")) continue;
+    cJSON *one = json_append_object(unreached);
+    ok = ok && json_text(one, "name", field_text(view, "name")) && json_text(one, "error", field_text(view, "error"));
+  }
+  cJSON_Delete(status);
+  return ok;
+}
+
+static bool add_shard(cJSON *list, const struct deployment *d, const struct deployed_shard *s) {
+  struct slot_set slots, planned = {0};
+  cJSON *o = json_append_object(list);
+  slots_of(d, s, &slots);
+  if (s->map) slots_planned(s->map, &planned);
+  const char *state = !s->map ? "unreachable" : s->is_confirmed ? "serving" : "unconfirmed";
+  return json_text(o, "name", s->entry.name) && json_text(o, "state", state) &&
+         json_text(o, "error", s->map ? NULL : s->error.text) && json_text(o, "primary", s->map ? s->primary : NULL) &&
+         cJSON_AddStringToObject(o, "addresses", s->entry.addresses) &&
+         json_u64(o, "slot_count", slot_set_count(&slots)) && add_slots(o, "slots", &slots) &&
+         add_slots(o, "planned_slots", &planned) && add_slots_in_state(o, "retained_slots", s->map, SLOT_RETAINED) &&
+         add_slots_in_state(o, "garbage_slots", s->map, SLOT_GARBAGE) &&
+         json_u64(o, "rate", s->map ? s->map->rate : 0) && add_reported(o, s);
+}
+
+static bool add_all(cJSON *o, const struct deployment *d) {
+  struct slot_set ownerless;
+  cJSON *shards = cJSON_AddArrayToObject(o, "shards"), *removed = cJSON_AddArrayToObject(o, "removed");
+  bool ok = shards && removed;
+  for (size_t i = 0; ok && i < d->count; i++) ok = add_shard(shards, d, &d->shards[i]);
+  for (size_t i = d->count; ok && i < d->count + d->removed; i++)
+    ok = cJSON_AddItemToArray(removed, cJSON_CreateString(d->shards[i].entry.name));
+  slots_without_owner(d, &ownerless);
+  return ok && add_slots(o, "slots_without_owner", &ownerless) &&
+         cJSON_AddItemToObject(o, "differences", differences_find(d, NULL));
+}
+
+/* ---- text -------------------------------------------------------------------------------------------- */
+
+static struct slots_text describe_field(const cJSON *o, const char *name) {
+  struct slot_set slots = {0};
+  (void)slot_set_parse(field_text(o, name), strlen(field_text(o, name)), &slots);
+  return slots_describe(&slots);
+}
+
+static void print_shard(const cJSON *all, const cJSON *s) {
+  const cJSON *other;
+  printf("%s: %s, %s\n", field_text(s, "name"), field_text(s, "state"), describe_field(s, "slots").text);
+  printf("  primary %s; nodes %s\n", json_get_text(s, "primary", "unknown"), json_get_text(s, "addresses", ""));
+  if (field_is(s, "state", "unreachable")) printf("  %s\n", field_text(s, "error"));
+  if (field_is(s, "state", "unconfirmed"))
+    printf("  it was restored, copied, promoted by force or replaced; see dabbawal shard confirm %s --dry-run\n",
+           field_text(s, "primary"));
+  if (*field_text(s, "planned_slots"))
+    printf("  receiving %s: %s\n", describe_field(s, "planned_slots").text, shard_describe_move(s).text);
+  if (*field_text(s, "planned_slots") && field_number(s, "rate") > 0)
+    printf("  copying at most %s/s\n", words_bytes(field_number(s, "rate")).text);
+  if (*field_text(s, "retained_slots"))
+    printf("  keeping the keys of %s until their owner has archived them\n", describe_field(s, "retained_slots").text);
+  if (*field_text(s, "garbage_slots")) printf("  deleting the keys of %s\n", describe_field(s, "garbage_slots").text);
+  cJSON_ArrayForEach(other, field_list(s, "cannot_reach")) {
+    if (field_is(field_find(all, "shards", "name", field_text(other, "name")), "state", "serving"))
+      printf("  it cannot reach shard %s: %s\n", field_text(other, "name"), field_text(other, "error"));
+  }
+}
+
+static void print_all(const struct cli_call *c, const struct deployment *d, const cJSON *all) {
+  const cJSON *one, *differences = field_list(all, "differences");
+  if (d->named >= d->count) printf("%s belongs to the removed shard %s.\n", c->word[0], d->shards[d->named].entry.name);
+  cJSON_ArrayForEach(one, field_list(all, "shards")) print_shard(all, one);
+  if (*field_text(all, "slots_without_owner"))
+    printf("\nNo shard serves %s; see dabbawal shard claim --help\n", describe_field(all, "slots_without_owner").text);
+  if (differences->child) puts("\nDifferences between the shards:");
+  cJSON_ArrayForEach(one, differences) printf("  %s\n", field_text(one, "text"));
+}
+
+int shard_status(struct cli_call *c, struct deployment **d) {
+  cJSON *all = cJSON_CreateObject();
+  int code = add_all(all, *d) ? EXIT_OK : cli_fail(c->name, EXIT_RUNTIME, "out of memory");
+  if (code == EXIT_OK && shard_flag.json) code = cli_print_json(c, all);
+  if (code == EXIT_OK && !shard_flag.json) print_all(c, *d, all);
+  cJSON_Delete(all);
+  return cli_flush(c, code);
+}

@@ -1,0 +1,242 @@
+/* The subcommands of `dabbawal shard` for a shard that was restored or is lost. engine/shard/README.md has the steps.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/shards/shard_command.h"
+
+/* ---- confirm ----------------------------------------------------------------------------------------- */
+
+static bool needs_confirmation(const struct deployed_shard *s) {
+  return s->is_named && s->map && !s->is_confirmed;
+}
+
+static int check_confirmation(const struct cli_call *c, const struct deployment *d) {
+  for (const struct deployed_shard *s = d->shards; s < d->shards + d->count + d->removed; s++) {
+    if (s->is_named && !s->map) return cli_fail(c->name, EXIT_RUNTIME, "%s", s->error.text);
+    if (s->is_named && s->entry.is_removed)
+      return cli_fail(c->name, EXIT_RUNTIME,
+                      "shard %s has been removed; to read its keys, run dabbawal shard leave %s --force", s->entry.name,
+                      s->primary);
+  }
+  if (d->count == 1 && !d->shards[0].is_confirmed && !shard_flag.alone)
+    return cli_fail(c->name, EXIT_RUNTIME,
+                    "shard %s knows no other shard, but its data may be older than they are. Also name a node of a "
+                    "running shard, or give --alone if there is none",
+                    d->shards[0].entry.name);
+  if (shard_flag.force || deployment_check_reachable(d) == DW_OK) return EXIT_OK;
+  return cli_fail(c->name, EXIT_RUNTIME,
+                  "%s. It may own slots that the restored data also has. Start it, or name its restored cluster too; "
+                  "--force goes on without it",
+                  dw_last_error());
+}
+
+/* Returns true if the node at this address still acts as the shard, but with another history. */
+static bool is_old_incarnation(const char *address, const struct shard_map *new) {
+  const struct shard_entry *entry = &new->shards[new->self];
+  struct shard_map *map;
+  if (cluster_read_map(address, &map) || !map) return false;
+  const struct shard_entry *own = &map->shards[map->self];
+  const bool is_old = map->is_confirmed && hash128_eq(&map->deployment, &new->deployment) &&
+                      strcmp(own->name, entry->name) == 0 &&
+                      (shard_flag.dry_run || own->incarnation < entry->incarnation);
+  free(map);
+  return is_old;
+}
+
+/* Only a primary accepts the new entry. One that cannot commit it has still stopped serving once it has logged it. */
+static void stop_old_incarnation(const struct cli_call *c, const struct deployed_shard *s, const char *addresses) {
+  for (char one[ADDRESS_BYTES]; address_next(&addresses, one);) {
+    if (!is_old_incarnation(one, s->map)) continue;
+    const int rc =
+        shard_flag.dry_run ? DW_OK : shard_send(one, WORDS("LEARN"), (const struct shard_map *[]){s->map}, 1);
+    if (rc == DW_OK)
+      printf("%s was still running as shard %s, and %s serving its slots.\n", one, s->entry.name,
+             shard_flag.dry_run ? "would stop" : "has stopped");
+    else if (rc != DW_READ_ONLY)
+      cli_wrong(c->name, "warning: the old shard %s may still serve clients; stop its nodes: %s", s->entry.name,
+                dw_last_error());
+  }
+}
+
+static int replace(const struct cli_call *c, struct deployment *d, struct deployed_shard *s) {
+  char addresses[DW_LINK_REMOTES_BYTES];
+  int code = cli_result(c, shard_read_addresses(s->primary, addresses));
+  if (code) return code;
+  printf("The cluster at %s takes the place of shard %s.\n", addresses, s->entry.name);
+  if (!shard_flag.dry_run) code = cli_result(c, shard_send_with_maps(d, s, WORDS("REPLACE", addresses)));
+  if (code) return code;
+  if (!shard_flag.dry_run) code = shard_tell_others(c, d, s);
+  stop_old_incarnation(c, s, s->entry.addresses);
+  return shard_flag.force ? EXIT_OK : code;
+}
+
+static int look_at_named(const struct cli_call *c, struct deployment **d) {
+  deployment_free(*d);
+  if (deployment_look_from(c->word, c->count, d)) return cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
+  return *d ? EXIT_OK : cli_fail(c->name, EXIT_RUNTIME, "%s is not a shard, so it needs no confirmation", c->word[0]);
+}
+
+static int confirm(const struct cli_call *c, struct deployment *d, struct deployed_shard *s) {
+  const int code = cli_result(c, shard_send_with_maps(d, s, WORDS("CONFIRM", shard_flag.force ? "FORCE" : NULL)));
+  return code ? code : shard_tell_others(c, d, s);
+}
+
+static void print_outcome(const struct cli_call *c, const struct deployment *d) {
+  struct slot_set slots;
+  for (size_t i = 0; i < d->count; i++) {
+    const struct deployed_shard *s = &d->shards[i];
+    deployment_slots(d, i, &slots);
+    if (s->is_named && s->is_confirmed)
+      printf("Shard %s is confirmed, and serves %s.\n", s->entry.name, slots_describe(&slots).text);
+    if (s->map && !s->is_confirmed)
+      printf("Shard %s still needs: dabbawal shard confirm %s\n", s->entry.name, s->primary);
+  }
+  if (slots_without_owner(d, &slots))
+    printf("No shard serves %s. Restore a later backup, or see dabbawal shard claim %s NAME --dry-run.\n",
+           slots_describe(&slots).text, c->word[0]);
+}
+
+/* All new entries are stored everywhere before the first confirmation, and the maps are read after that. */
+int shard_confirm(struct cli_call *c) {
+  struct deployment *d = NULL;
+  int code = look_at_named(c, &d);
+  if (code == EXIT_OK) code = check_confirmation(c, d);
+  for (size_t i = 0; code == EXIT_OK && i < d->count; i++)
+    if (needs_confirmation(&d->shards[i])) code = replace(c, d, &d->shards[i]);
+  if (code == EXIT_OK && !shard_flag.dry_run) {
+    code = look_at_named(c, &d);
+    for (size_t i = 0; code == EXIT_OK && i < d->count; i++)
+      if (needs_confirmation(&d->shards[i])) code = confirm(c, d, &d->shards[i]);
+    if (code == EXIT_OK) code = look_at_named(c, &d);
+    if (code == EXIT_OK) print_outcome(c, d);
+  }
+  deployment_free(d);
+  return code == EXIT_OK && shard_flag.dry_run ? shard_end_dry_run() : code;
+}
+
+/* ---- claim ------------------------------------------------------------------------------------------- */
+
+static unsigned retained_of(const struct deployed_shard *s, const struct slot_set *slots, struct slot_set *out) {
+  *out = (struct slot_set){0};
+  for (unsigned slot = 0; s->map && slot < SLOT_COUNT; slot++)
+    if (slot_set_has(slots, slot) && s->map->slots[slot].state == SLOT_RETAINED) slot_set_add(out, slot);
+  return slot_set_count(out);
+}
+
+static void subtract(struct slot_set *from, const struct slot_set *slots) {
+  for (size_t i = 0; i < sizeof from->bits; i++) from->bits[i] &= (uint8_t)~slots->bits[i];
+}
+
+/* A claim makes the other shards delete their copies, which may be the last ones. */
+static int spare_other_copies(const struct cli_call *c, const struct deployment *d, const struct deployed_shard *to,
+                              struct slot_set *slots) {
+  struct slot_set without_keys = *slots, kept;
+  retained_of(to, slots, &kept);
+  subtract(&without_keys, &kept);
+  for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++) {
+    if (!retained_of(s, &without_keys, &kept) || (c->word[2] && shard_flag.force)) continue;
+    if (c->word[2])
+      return cli_fail(c->name, EXIT_RUNTIME,
+                      "shard %s has kept the keys of %s; give them to that shard, or lose them with --force",
+                      s->entry.name, slots_describe(&kept).text);
+    printf("Shard %s has kept the keys of %s. For these, run: dabbawal shard claim %s %s\n", s->entry.name,
+           slots_describe(&kept).text, c->word[0], s->entry.name);
+    subtract(slots, &kept);
+  }
+  return EXIT_OK;
+}
+
+static void print_claim(const struct deployed_shard *to, const struct slot_set *slots) {
+  struct slot_set kept, empty = *slots;
+  if (retained_of(to, slots, &kept))
+    printf("Give %s to %s, with the keys that it has kept. Later writes are lost.\n", slots_describe(&kept).text,
+           to->entry.name);
+  subtract(&empty, &kept);
+  if (slot_set_count(&empty)) printf("Give %s to %s, without any keys.\n", slots_describe(&empty).text, to->entry.name);
+}
+
+int shard_claim(struct cli_call *c, struct deployment **deployment) {
+  struct deployment *d = *deployment;
+  struct deployed_shard *to;
+  struct slot_set slots;
+  slots_without_owner(d, &slots);
+  int code = c->word[2] ? shard_parse_slots(c, c->word[2], &slots) : EXIT_OK;
+  if (code == EXIT_OK) code = shard_find_working(c, d, c->word[1], &to);
+  if (code == EXIT_OK && !shard_flag.force && deployment_check_reachable(d))
+    code = cli_fail(c->name, EXIT_RUNTIME, "%s. It may serve these slots; --force goes on without it", dw_last_error());
+  for (unsigned slot = 0; code == EXIT_OK && slot < SLOT_COUNT; slot++) {
+    const uint8_t server = d->server[slot];
+    if (slot_set_has(&slots, slot) && server != DEPLOYMENT_NOBODY)
+      code = cli_fail(c->name, EXIT_RUNTIME, "shard %s serves slot %u; use dabbawal shard move",
+                      d->shards[server].entry.name, slot);
+  }
+  if (code == EXIT_OK) code = spare_other_copies(c, d, to, &slots);
+  if (code) return code;
+  if (!slot_set_count(&slots)) {
+    puts("There is no slot to claim.");
+    return EXIT_OK;
+  }
+  print_claim(to, &slots);
+  if (shard_flag.dry_run) return shard_end_dry_run();
+  char *list = slots_format(&slots);
+  code = cli_result(c, list ? shard_send_with_maps(d, to, WORDS("CLAIM", list, shard_flag.force ? "FORCE" : NULL))
+                            : DW_NO_MEMORY);
+  free(list);
+  return code ? code : shard_tell_others(c, d, to);
+}
+
+/* ---- remove --force ---------------------------------------------------------------------------------- */
+
+/* The lost shard cannot change its entry, so the command sends a newer one in a copy of another shard's map. The entry
+ * names no cluster. If the lost shard ever returns and learns it, it is unconfirmed, and serves and deletes nothing. */
+static int send_removed_entry(const struct deployed_shard *to, const struct deployed_shard *lost) {
+  struct shard_map *map = shard_map_create();
+  if (!map) return DW_NO_MEMORY;
+  *map = *to->map;
+  map->is_confirmed = false;
+  const int known = shard_map_find(map, lost->entry.name);
+  struct shard_entry *entry = known >= 0 ? &map->shards[known] : NULL;
+  if (entry) *entry = lost->entry;
+  if (entry && !entry->is_removed) {
+    entry->history = (struct shard_history){0};
+    entry->incarnation++;
+    entry->is_pending = false;
+    entry->is_removed = true;
+  }
+  const int rc = entry ? shard_send(to->primary, WORDS("LEARN"), (const struct shard_map *[]){map}, 1) : DW_OK;
+  free(map);
+  return rc;
+}
+
+/* Moves from the lost shard can never end, and would prevent a claim. */
+static int cancel_moves_from(const struct deployed_shard *target, const struct slot_set *lost) {
+  struct slot_set planned;
+  slots_planned(target->map, &planned);
+  for (size_t i = 0; i < sizeof planned.bits; i++) planned.bits[i] &= lost->bits[i];
+  if (!slot_set_count(&planned)) return DW_OK;
+  char *list = slots_format(&planned);
+  const int rc = list ? shard_send(target->primary, WORDS("CANCEL", list), NULL, 0) : DW_NO_MEMORY;
+  free(list);
+  return rc;
+}
+
+int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_shard *lost) {
+  struct slot_set slots = {0};
+  size_t reachable = 0;
+  if (lost->map)
+    return cli_fail(c->name, EXIT_RUNTIME, "shard %s answers at %s; remove it without --force, which keeps its keys",
+                    lost->entry.name, lost->primary);
+  for (size_t i = 0; i < d->count; i++) reachable += d->shards[i].map != NULL;
+  if (!reachable) return cli_fail(c->name, EXIT_RUNTIME, "no shard answers; name a node of a running shard");
+  for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
+    if (d->server[slot] == DEPLOYMENT_NOBODY && shard_last_owner(d, slot) == lost) slot_set_add(&slots, slot);
+  printf("Remove shard %s, and give up the keys of its %s.\n", lost->entry.name, slots_describe(&slots).text);
+  int code = EXIT_OK;
+  for (const struct deployed_shard *s = d->shards; !shard_flag.dry_run && s < d->shards + d->count; s++)
+    if (s->map && (send_removed_entry(s, lost) || cancel_moves_from(s, &slots)))
+      code = cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s; run this command again", s->entry.name, dw_last_error());
+  if (code == EXIT_OK && !shard_flag.dry_run && slot_set_count(&slots))
+    printf("To serve these slots again, run: dabbawal shard claim %s NAME\n", c->word[0]);
+  return code;
+}

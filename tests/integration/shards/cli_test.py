@@ -1,0 +1,228 @@
+"""Tests `dabbawal shard` and --all-shards on real nodes.   usage: cli_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan seconds=15
+
+import json
+import pathlib
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, dabbawal, tool
+from processes import await_, eventually
+from scenes import has_lua, play, says
+from shard_cluster import PASSWORD, Shard, Shards, key_in
+
+LOW, HIGH = "{b}", "{a}"  # hash tags of the slots 3300 and 15495
+
+
+def shard(*words, **options):
+    """A shard among the words stands for its addresses."""
+    return dabbawal("shard", *(getattr(word, "addresses", word) for word in words), **options)
+
+
+def status(seed, **options):
+    return json.loads(shard("status", seed, "--json", **options))
+
+
+def by_name(seed, field):
+    return {one["name"]: one[field] for one in status(seed)["shards"]}
+
+
+def restore(shards, old, name, *options):
+    """Returns the restored cluster, which has new addresses."""
+    node = Node(shards.processes, name)
+    says(dabbawal("restore", shards.archive_url(old.name), node.dir, "--go-on", *options), "dabbawal shard confirm")
+    return Shard(old.name, [node.start()])
+
+
+def init_reports_and_refuses(processes):
+    a = Shards(processes).cluster("a")
+    a.primary.pipeline("SELECT 3", "SET k v", "SELECT 0", "MSET x 1 y 2")
+    says(shard("status", a, code=1), "is not a shard")
+    says(shard("init", a, "no good", code=2), "not a shard's name")
+    says(shard("init", a, "a", code=1), "Database 3 has keys (1)", "mset 1", "Redis Cluster", "nothing was changed")
+    a.primary.pipeline("SELECT 3", "DEL k")
+    says(shard("init", a, "a", "--dry-run"), "dry run")
+    assert a.map() is None
+    shard("init", a, "a")
+    says(shard("init", a, "a"), "already")
+    says(shard("init", a, "b", code=1), "is shard a already")
+    assert by_name(a, "slots") == {"a": "0-16383"} and a.call("GET", "x") == "1"
+    says(shard("remove", a, "a", code=1), "only shard")
+    shard("leave", a)
+    assert a.map() is None and a.call("MGET", "x", "y") == ["1", "2"]
+
+    dabbawal("merge", "name", a.addresses, "here")
+    dabbawal("merge", "set", a.addresses, "stock:", "counter")
+    says(shard("init", a, "a", code=1), "merge rules. See", "a name for multi-primary")
+
+
+def shards_grow_and_shrink(processes):
+    shards = Shards(processes)
+    a, b, c = (shards.cluster(name) for name in "abc")
+    values = {f"key{n}": f"{n:01000}" for n in range(600)}
+    a.call("MSET", *(word for item in values.items() for word in item))
+    shard("init", a, "a")
+    b.call("SET", "k", "v")
+    says(shard("add", a, "b", b, code=1), "must be empty")
+    b.call("DEL", "k")
+    says(shard("add", a, "a", b, code=1), "a shard a already")
+    shard("add", a, "b", b, "--dry-run")
+    assert b.map() is None
+    for _ in range(2):
+        says(shard("add", a, "b", b, "--timeout", "1m"), "is ready")
+    shard("add", b, "c", c, "--timeout", "1m")
+    assert a.view(c), "the command has told all shards"
+
+    says(shard("move", a, "x", "1", code=2), "no shard 'x'")
+    for bad in ("16384",), ("",), ("1", "--rate", "fast"), ("1", "--timeout", "0"):
+        shard("move", a, "b", *bad, code=2)
+    says(shard("rebalance", a, "--dry-run"), "5461 slots (5462-10922) from a to b", "(10923-16383) from a to c")
+    assert not any(by_name(a, "planned_slots").values())
+
+    says(shard("move", a, "b", "0-8191", "--rate", "1k", "--timeout", "100ms", code=1), "the shards go on")
+    says(shard("status", c), "receiving 8192 slots (0-8191)", "copying at most")
+    says(shard("move", a, "c", "0-4095", "--rate", "1k", "--no-wait"), "Cancel the move of 4096 slots (0-4095) to b")
+    assert by_name(a, "planned_slots") == {"a": "", "b": "4096-8191", "c": "0-4095"}
+    waiting = processes.run("waiting", "dabbawal", "shard", "move", a.addresses, "c", "0-4095")
+    await_("a line of progress", lambda: "4096 slots to go" in pathlib.Path("waiting.log").read_text())
+    assert by_name(a, "rate")["c"] == 1024, "a second run keeps the rate"
+    shard("cancel", a)
+    assert waiting.wait() == 1
+    assert by_name(a, "slots") == {"a": "0-16383", "b": "", "c": ""} and not any(by_name(a, "planned_slots").values())
+
+    killed = processes.run("killed", "dabbawal", "shard", "rebalance", a.addresses, "--rate", "1k")
+    await_("the plan", lambda: by_name(a, "planned_slots")["b"])
+    killed.kill()
+    assert "Cancel" not in shard("rebalance", a, "--rate", "0")
+    assert by_name(c, "slots") == {"a": "0-5461", "b": "5462-10922", "c": "10923-16383"}
+    says(shard("rebalance", b), "No slot needs to move")
+
+    says(shard("leave", a, code=1), "neither removed")
+    says(shard("remove", b, "a", "--force", code=1), "without --force")
+    for _ in range(2):
+        says(shard("remove", b, "a"), "Shard a is removed")
+    assert by_name(b, "slot_count") == {"b": 8192, "c": 8192} and status(c)["removed"] == ["a"] and c.view(a)["removed"]
+    shard("leave", a)
+    assert a.call("DBSIZE") == 0
+    shards.shards = [b, c]
+    with shards.client() as client:
+        assert all(client.call("GET", key) == value for key, value in values.items())
+
+
+def logins_and_settings_reach_all_shards(processes):
+    shards = Shards(processes, users=True)
+    a, b = shards.cluster("a"), shards.cluster("b")
+    root = {"env": {"DABBAWAL_USER": "root", "DABBAWAL_PASSWORD": PASSWORD}}
+    a.call("ACL", "SETUSER", "ann", "on", ">one", "+@read", "~*")
+    b.call("ACL", "SETUSER", "ann", "on", ">one", "+@read", "~ann:*")
+    dabbawal("policy", "set", b.addresses, "pay:", "priority=critical", **root)
+    shard("init", a, "a", **root)
+    said = shard("add", a, "b", b, "--timeout", "100ms", code=1, **root)
+    says(said, "user ann of shard a is different on b", "prefix 'pay:' of shard b is missing on a", "a cannot reach shard b", "shard login")
+    assert "user root" not in said, "each shard has its own salt"
+    shard("login", a, "--remote-user", "root", "--credentials", "shards", "--timeout", "1m", **root)
+
+    assert dabbawal("user", "delete", b.addresses, "ann", "--all-shards", **root) == "a: OK\nb: OK\n"
+    dabbawal("policy", "set", a.addresses, "pay:", "priority=critical", "--all-shards", **root)
+    dabbawal("user", "add", a.addresses, "bob", "read", "--all-shards", "--new-password-file", "/dev/stdin", stdin="only once", **root)
+    assert a.call("AUTH", "bob", "only once") == b.call("AUTH", "bob", "only once") == "OK"
+    if has_lua():
+        library = pathlib.Path("shop.lua")
+        library.write_text("#!lua name=shop\nredis.register_function('one', function() return 1 end)")
+        a.call("FUNCTION", "LOAD", library.read_text() + " -- old")
+        assert [(one["kind"], one["name"]) for one in status(a, **root)["differences"]] == [("library", "shop")]
+        shard("function", a, library, **root)
+    assert status(a, **root)["differences"] == []
+
+    a.primary.kill()
+    done = tool("user", "delete", b.addresses, "bob", "--all-shards", **root)
+    assert (done.returncode, done.stdout) == (1, "a: FAILED on shard a\nb: OK\n"), done
+
+
+def a_restored_shard_replaces_the_running_one(processes):
+    shards = Shards(processes, archive=True)
+    (a,) = shards.start("a")
+    a.call("SET", LOW, "old")
+    a.call("SET", HIGH, "old")
+    alone = a.primary.await_archived()
+    (b,) = shards.start("b")
+    shard("move", a, "b", "8192-16383")
+    b.call("SET", HIGH, "new")
+
+    new = restore(shards, a, "new", "--to-lsn", alone)
+    says(new.ask("GET", LOW), "CLUSTERDOWN")
+    says(shard("confirm", new, code=1), "--alone")
+    says(shard("confirm", new, b, "--dry-run"), "would stop")
+    assert a.call("GET", LOW) == "old"
+    says(shard("confirm", new, b), f"{a.addresses} was still running", "serves 8192 slots (0-8191)")
+    assert new.call("GET", LOW) == "old" and new.ask("GET", HIGH).startswith("MOVED") and b.call("GET", HIGH) == "new"
+    assert a.ask("SET", LOW, "lost") != "OK"
+    assert by_name(b, "primary") == {"a": new.addresses, "b": b.addresses}
+    says(shard("confirm", new), "is confirmed")
+
+
+def all_shards_are_restored_at_new_addresses(processes):
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    shard("move", a, "b", "8192-16383")
+    b.call("SET", HIGH, "b")
+    before_the_move = b.primary.await_archived()
+    a.call("SET", LOW, "a")
+    shard("move", a, "b", "0-99")
+    a.primary.await_archived()
+    for old in a, b:
+        old.primary.kill()
+
+    new_a, new_b = restore(shards, a, "new-a"), restore(shards, b, "new-b", "--to-lsn", before_the_move)
+    says(shard("confirm", new_a, code=1), "cannot reach shard b", "--force")
+    says(shard("confirm", new_a, new_b), "No shard serves 100 slots (0-99)")
+    assert status(new_b)["slots_without_owner"] == "0-99"
+    says(shard("rebalance", new_a, code=1), "serves slot 0")
+    says(shard("claim", new_a, "a", "100", code=1), "use dabbawal shard move")
+    eventually("the claim", lambda: tool("shard", "claim", new_a.addresses, "a"), lambda done: done.returncode == 0)
+    assert by_name(new_b, "slots") == {"a": "0-8191", "b": "8192-16383"}
+    assert (new_a.call("GET", LOW), new_b.call("GET", HIGH)) == ("a", "b")
+
+
+def a_forced_promotion_needs_a_confirmation(processes):
+    shards = Shards(processes)
+    (a,) = shards.start("a", nodes=3)
+    a.call("SET", LOW, "v")
+    old, survivor, other = a.nodes
+    survivor.await_lsn("applied_lsn", old.status()["commit_lsn"])
+    other.kill()
+    old.kill()
+    says(dabbawal("promote", survivor.address, "--force"), f"dabbawal shard confirm {survivor.address}")
+    assert by_name(survivor.address, "state") == {"a": "unconfirmed"}
+    a.rejoin(other)  # sync mode needs a follower
+    shard("confirm", survivor.address, "--alone")
+    assert survivor.call("GET", LOW) == "v"
+
+
+def a_lost_shard_is_removed_by_force(processes):
+    shards = Shards(processes)
+    a, b, c = shards.start("a", "b", "c")
+    key = key_in(5)
+    a.call("SET", key, "kept")
+    shard("move", a, "b", "8192-16383")
+    b.call("SET", HIGH, "lost")
+    shard("move", a, "c", "0-99")
+    b.primary.kill()
+    assert by_name(a, "state")["b"] == "unreachable" and not status(a)["slots_without_owner"]
+    says(shard("remove", a, "b", code=1), "--force")
+    says(shard("claim", a, "a", "9000", code=1), "cannot reach shard b")
+    says(shard("remove", a, "b", "--force", "--dry-run"), "8192 slots (8192-16383)")
+    assert not status(a)["removed"]
+    shard("remove", a, "b", "--force")
+    assert status(c)["removed"] == ["b"] and status(c)["slots_without_owner"] == "8192-16383"
+    a.await_status("the cleanup", lambda seen: not seen["garbage_slots"])
+    await_("the claim", lambda: all(tool("shard", "claim", a.addresses, name).returncode == 0 for name in "ca"))
+    assert sum(by_name(a, "slot_count").values()) == 16384 and c.call("GET", key) == "kept"
+
+    b.primary.start()
+    await_("the lost shard to stop serving", lambda: b.ask("GET", HIGH) != "lost")
+    says(shard("confirm", b, code=1), "has been removed")
+
+
+play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach_all_shards, a_restored_shard_replaces_the_running_one,
+     all_shards_are_restored_at_new_addresses, a_forced_promotion_needs_a_confirmation, a_lost_shard_is_removed_by_force)
