@@ -318,7 +318,8 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
 endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME demo.regions COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/demo/regions.py --bin ${PROJECT_BINARY_DIR})
-  set_tests_properties(demo.regions PROPERTIES TIMEOUT 300 LABELS script)
+  add_test(NAME demo.shards COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/demo/shards.py --bin ${PROJECT_BINARY_DIR})
+  set_tests_properties(demo.regions demo.shards PROPERTIES TIMEOUT 300 LABELS script)
   if(DW_LUA) # BullMQ is left out if npm could not reach its registry.
     add_test(NAME clients.job_queues WORKING_DIRECTORY ${PROJECT_BINARY_DIR} COMMAND sh -c
       "\"$0\" --bin . --kills 0 --jobs 5 --libraries rq $(test -e clients/installed && echo bullmq)" ${PROJECT_SOURCE_DIR}/bench/queues/trial.py)
