@@ -12,9 +12,10 @@ import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Client, Etcd, Node, Router, attempt, await_failover_ready, dabbawal, start_cluster
+from nodes import Etcd, Node, Router, await_failover_ready, dabbawal, start_cluster
 from processes import HOST, PATIENCE_S, await_, fetch, free_ports, http_ok
-from scenes import BUILD, SOURCE, play, says
+from scenes import BUILD, PASSWORD, SOURCE, play, says
+from shard_cluster import Shards
 
 
 def blocks(page):
@@ -62,8 +63,8 @@ class Guide(contextlib.AbstractContextManager):
 
 def all_commands_are_in_shell_blocks():
     """The tests of these pages would not see commands in a block with another label."""
-    for page in ("embedding", "python", "change-feed", "router", "sharding", "policies", "multi-primary", "stock-and-resolvers",
-                 "two-phase-commit"):
+    for page in ("embedding", "python", "change-feed", "router", "sharding", "shard-recovery", "policies", "multi-primary",
+                 "stock-and-resolvers", "two-phase-commit"):
         for language, text in blocks(page):
             assert language in ("sh", "c", "cmake", "python", "rust", "go"), f"{page}.md: nothing runs {text}"
 
@@ -106,17 +107,49 @@ def policies_and_router(n1, n2, n3):
 
 
 def sharding(a, b):
-    proxy, stats, *routers = free_ports(4)
-    names = {"a1:6400,a2:6400,a3:6400": a.start().address, "b1:6400,b2:6400,b3:6400": b.start().address,
-             "6400": proxy, "6381": routers[0], "6382": routers[1], "--stats-addr": f"--stats-port {stats} --stats-addr"}
-    with Guide("sharding", names) as guide:
-        pathlib.Path("nutcracker.yml").write_text(guide.localize(example("nutcracker.yml")))
-        guide.run('sudo() { [ "$1 $2" = "apt install" ] && [ -x "/usr/sbin/$3" ]; }')
-        await_("the proxies", lambda: all(attempt(Client, port) for port in (*routers, proxy)))
-        with Client(proxy) as client:
-            client.pipeline(*(("SET", f"{i}:key", i) for i in range(200)))
-        counts = [len(node.call("KEYS", "*")) for node in (a, b)]
-        assert all(counts) and sum(counts) == 200, counts
+    a.start().set("{a}city", "Paris")  # in the upper half of the slots
+    with Guide("sharding", {"a1:6400": a.address, "b1:6400": b.start().address}) as guide:
+        says(guide.run(), "dry run")
+        says(guide.run(), "b: serving, 8192 slots")
+        assert b.call("GET", "{a}city") == "Paris"
+        says(guide.run(), "Moved 101 slots")
+        guide.run()
+        assert a.call("GET", "{a}city") == "Paris" and a.call("DW.SHARD", "MAP") is None
+
+        for words in ("leave", b.address), ("init", a.address, "a"), ("add", a.address, "b", b.address):
+            dabbawal("shard", *words)
+        guide.env |= {"DABBAWAL_NEW_PASSWORD": PASSWORD, "DATA": a.dir}
+        dabbawal("user", "add", a.address, "root", "all", "--all-shards", env=guide.env)
+        guide.env |= {"DABBAWAL_USER": "root", "DABBAWAL_PASSWORD": PASSWORD}
+        guide.run(f"umask 077; echo secret >shard-password; install -D -m 600 shard-password {b.dir}/link-credentials/shards/password")
+        says(dabbawal("shard", "rebalance", a.address, env=guide.env), "Moved 8192 slots")
+
+
+def shard_recovery(processes):
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    before_the_move = b.primary.await_archived()
+    shards.move("0-99", b)
+    a.primary.await_archived()
+    new, new_a, new_b = (Node(processes, name) for name in ("new", "new-a", "new-b"))
+    names = {"new1:6400": new.address, "new-a1:6400": new_a.address, "new-b1:6400": new_b.address, "a1:6400": new_a.address}
+    with Guide("shard-recovery", names) as guide:
+        dabbawal("restore", shards.archive_url("b"), new.dir)
+        new.start()
+        says(guide.run(), "Shard b is confirmed")
+        for node in new, a.primary, b.primary:
+            node.kill()
+        dabbawal("restore", shards.archive_url("a"), new_a.dir)
+        dabbawal("restore", shards.archive_url("b"), new_b.dir, "--to-lsn", before_the_move)
+        new_a.start()
+        new_b.start()
+        says(guide.run(), "No shard serves 100 slots")
+        await_("the cleanup", lambda: not new_a.status()["sharding"]["garbage_slots"])
+        says(guide.run(), "Give 100 slots")
+        dabbawal("shard", "move", new_a.address, "b", "200")
+        new_b.kill()
+        await_("the cleanup", lambda: not new_a.status()["sharding"]["garbage_slots"])
+        says(guide.run(), "Give 1 slot")
 
 
 def python_wallet(processes):
@@ -138,4 +171,5 @@ def python_wallet(processes):
         await_("the balance", lambda: '"balance": 100' in fetch(apps[2], "/balances/anna")[2])
 
 
-play(all_commands_are_in_shell_blocks, excerpts_are_from_the_compiled_examples, change_feed, policies_and_router, sharding, python_wallet)
+play(all_commands_are_in_shell_blocks, excerpts_are_from_the_compiled_examples, change_feed, policies_and_router, sharding, shard_recovery,
+     python_wallet)

@@ -257,7 +257,7 @@ class Story:
 
 def no_path_gives_erased_data(old, primary, delayed, remote, late):
     s = Story(old, primary, delayed, remote, late)
-    table = pathlib.Path(SOURCE, "docs/operations/security/erasure.md").read_text().split("| Path |")[1].split("\n\n")[0]
+    table = pathlib.Path(SOURCE, "engine/erasure/LIMITS.md").read_text().split("| Path |")[1].split("\n\n")[0]
     assert set(re.findall(r"^\| (.+?) \|", table, re.MULTILINE)) == {*s.readers(), *s.writers(), *s.leftovers()}
     seen = {name: s.markers_in(path()) for name, path in s.readers().items()}
     assert all(seen.values()) and set().union(*seen.values()) == set(s.m) and "long reply" in seen["Stored replies"], seen
