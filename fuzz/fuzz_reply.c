@@ -10,6 +10,7 @@
 #include "replication/router/scan_positions.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/shards/poll_reply.h"
 #include "replication/two_phase/remote_list.h"
 #include "replication/util/error_reply.h"
 #include "replication/server/resp/protocol/reply.h"
@@ -97,6 +98,12 @@ static void read_contents(const uint8_t *p, size_t n) {
   remote_list_from_info((dw_bytes){p, n}, list);
   CHECK(address_check_peers(list) == DW_OK);
   CHECK(node_info_standing((dw_bytes){p, n}, cluster, 1) == NODE_IS_PRIMARY || !cluster[0]);
+  struct poll_reply poll, again;
+  struct buf text = {0};
+  if (poll_reply_parse((dw_bytes){p, n}, &poll) && poll_reply_format(&poll, &text) == DW_OK)
+    CHECK(poll_reply_parse((dw_bytes){text.data, text.len}, &again) && again.epoch == poll.epoch &&
+          strcmp(again.address, poll.address) == 0 && !strchr(poll.primary, ' '));
+  buf_free(&text);
   struct read_policies policies = {0};
   read_policies_load(&policies, p, n);
   read_policies_free(&policies);

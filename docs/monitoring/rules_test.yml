@@ -818,6 +818,29 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalLinkBehind", alertstate="firing", severity="warning", cluster="shop", link="slow"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalManyConflicts", alertstate="firing", severity="warning", cluster="shop"}'}
 
+  - name: one shard is unconfirmed, and another cannot reach a third
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_shard_confirmed{cluster="a", instance="db1"}', values: 0x15}
+      - {series: 'dabbawal_shard_confirmed{cluster="b", instance="db2"}', values: 1x15}
+      - {series: 'dabbawal_shard_unserved_slots{cluster="b", instance="db2"}', values: 0x15}
+      - {series: 'dabbawal_shard_unserved_slots{cluster="d", instance="db4"}', values: 5x15}
+      - {series: 'dabbawal_shard_peer_reachable{cluster="b", instance="db2", peer_shard="a"}', values: 1x15}
+      - {series: 'dabbawal_shard_peer_reachable{cluster="b", instance="db2", peer_shard="c"}', values: 0x15}
+      - {series: 'dabbawal_shard_move_stalled_seconds{cluster="b", instance="db2"}', values: 0+60x15}
+    alert_rule_test:
+      - {alertname: DabbawalSlotsUnserved, eval_time: 0m, exp_alerts: []}
+      - {alertname: DabbawalShardUnreachable, eval_time: 4m, exp_alerts: []}
+      - {alertname: DabbawalMoveStalled, eval_time: 10m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"DabbawalSlotsUnserved|DabbawalShardUnreachable|DabbawalMoveStalled", alertstate="firing"}
+        eval_time: 14m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalSlotsUnserved", alertstate="firing", severity="critical", cluster="a"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalSlotsUnserved", alertstate="firing", severity="critical", cluster="d"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalShardUnreachable", alertstate="firing", severity="warning", cluster="b", peer_shard="c"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalMoveStalled", alertstate="firing", severity="warning", cluster="b"}'}
+
   - name: a transaction stays prepared in one cluster, and only on a delayed follower in another
     interval: 1m
     input_series:

@@ -50,6 +50,7 @@
 #include "dabbawal_multi_primary.hpp"
 #include "dabbawal_operations.hpp"
 #include "dabbawal_server.hpp"
+#include "dabbawal_shards.hpp"
 #include "dabbawal_two_phase.hpp"
 
 #endif

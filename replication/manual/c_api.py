@@ -35,6 +35,7 @@ TITLES = {
     "dabbawal_merge.h": "Merge rules and conflicts",
     "dabbawal_two_phase.h": "Transactions across clusters",
     "dabbawal_prepared.h": "Prepared transactions",
+    "dabbawal_shards.h": "Shards",
     "dabbawal_relay.h": "Callbacks through a descriptor",
     "dabbawal.hpp": "C++ wrapper",
 }

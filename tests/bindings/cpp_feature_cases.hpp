@@ -191,6 +191,17 @@ START_TEST(an_encrypted_node_is_backed_up_and_restored) {
 }
 END_TEST
 
+START_TEST(a_cluster_that_is_not_a_shard_serves_all_slots) {
+  namespace shards = dabbawal::shards;
+  engine db(root / "db");
+  ck_assert_uint_eq(shards::key_slot("{foo}bar"), 12182);
+  ck_assert_int_eq(shards::slot_get(db, 12182).state, DW_SLOT_SERVED);
+  ck_assert_int_eq(shards::try_slot_get(db, DW_SLOTS).error().code(), DW_INVALID);
+  ck_assert(shards::list(db).empty());
+  ck_assert_int_eq(shards::try_status_get(db).error().code(), DW_NOT_FOUND);
+}
+END_TEST
+
 START_TEST(settings_policies_residency_and_erasure_are_administered) {
   dabbawal::options o;
   o.listen = "127.0.0.1:0";
@@ -420,6 +431,7 @@ static void add_feature_cases(TCase *t) {
   tcase_add_test(t, hashes_and_sets_are_written_and_read);
   tcase_add_test(t, a_feed_continues_at_its_consumers_position);
   tcase_add_test(t, an_encrypted_node_is_backed_up_and_restored);
+  tcase_add_test(t, a_cluster_that_is_not_a_shard_serves_all_slots);
   tcase_add_test(t, settings_policies_residency_and_erasure_are_administered);
   tcase_add_test(t, a_follower_is_added_and_promoted);
   tcase_add_test(t, a_coordinator_makes_a_node_the_primary);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "replication/cli/status/doctor_internal.h"
+#include "replication/cli/status/status_table.h"
 #include "replication/util/json.h"
 #include "replication/util/text.h"
 
@@ -99,6 +100,9 @@ void doctor_print(FILE *f, const struct style *s, const struct diagnosis *d) {
       fprintf(f, "  %-*s", (int)TOPIC_INDENT - 2, topics[i].title);
       print_wrapped(f, s, TOPIC_INDENT, TOPIC_INDENT, d->topic[i]);
     }
+    const cJSON *status = (d->leader ? d->leader : d->node)->status;
+    if (field_object(status, "sharding")) print_title(f, s, "Shards (the checks above cover only this one)");
+    status_shard_lines(f, status);
   }
   print_title(f, s, "What to do next");
   if (!d->findings->count) fputs("  Nothing.\n", f);

@@ -10,6 +10,7 @@
 
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/feed/consumer.h"
+#include "replication/server/status/findings/findings.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/json.h"
 #include "replication/util/text.h"
@@ -375,6 +376,35 @@ static void link_lines(FILE *f, const cJSON *all) {
   }
 }
 
+static void shard_line(FILE *f, const cJSON *shard) {
+  char differences[SHARD_DIFFERENCES_BYTES];
+  if (field_true(shard, "removed") && !field_true(shard, "own")) return;
+  fprintf(f, "  shard %s%s: %.0f slots, primary %s, %.0f follower%s", text_of(shard, "name"),
+          field_true(shard, "own") ? " (this one)" : "", field_number(shard, "slots"), text_of(shard, "primary"),
+          field_number(shard, "followers"), field_number(shard, "followers") == 1 ? "" : "s");
+  if (field_true(shard, "removed")) fputs(", removed", f);
+  if (field_false(shard, "confirmed")) fputs(", UNCONFIRMED", f);
+  if (field_false(shard, "reachable")) fputs(", UNREACHABLE", f);
+  shard_differences(shard, differences);
+  text_printable(differences);
+  fprintf(f, "%s%s\n", differences[0] ? ", differs in " : "", differences);
+}
+
+void status_shard_lines(FILE *f, const cJSON *status) {
+  const cJSON *shard, *all = field_object(status, "sharding"), *move = field_object(all, "move");
+  cJSON_ArrayForEach(shard, field_list(all, "shards")) shard_line(f, shard);
+  if (field_number(all, "planned_slots") > 0) {
+    fprintf(f, "  move: %.0f slots are planned for this shard", field_number(all, "planned_slots"));
+    if (*field_text(move, "source") && field_is(status, "role", "primary"))
+      fprintf(f, ", %s from %s, %.0f keys copied", text_of(move, "stage"), text_of(move, "source"),
+              field_number(move, "keys"));
+    fputc('\n', f);
+  }
+  if (field_number(all, "retained_slots") > 0 || field_number(all, "garbage_slots") > 0)
+    fprintf(f, "  old copies: %.0f slots kept until their owner has archived them, %.0f being deleted\n",
+            field_number(all, "retained_slots"), field_number(all, "garbage_slots"));
+}
+
 void status_table(FILE *f, const cJSON *o) {
   static const char *const heads[COLUMNS] = {"FOLLOWER", "REGION",   "ADDRESS",   "STATE",    "RECEIVED",  "DURABLE",
                                              "APPLIED",  "LAG LSNS", "LAG BYTES", "LAG TIME", "STALENESS", "ID"};
@@ -390,6 +420,7 @@ void status_table(FILE *f, const cJSON *o) {
             field_number(prepared, "count"), words_time(field_number(prepared, "oldest_ms")).text);
   residency_line(f, field_object(o, "residency"));
   link_lines(f, field_object(o, "multi_primary"));
+  status_shard_lines(f, o);
   encryption_line(f, o);
   const double lacks = field_number(field_object(o, "disk"), "rewrite_lacks_bytes");
   if (lacks > 0) fprintf(f, "  background rewrite: WAITING for %s more free disk space\n", words_bytes(lacks).text);

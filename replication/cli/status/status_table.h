@@ -6,5 +6,6 @@
 #include <stdio.h>
 
 void status_table(FILE *, const cJSON *status);
+void status_shard_lines(FILE *, const cJSON *status); /* its part about all shards; nothing unless it is a shard */
 
 #endif

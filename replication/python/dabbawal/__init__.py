@@ -51,6 +51,11 @@ Options, WriteOptions, ReadOptions = _c.dw_options.ctype, _c.dw_write_options.ct
 Range, Bounds, Value = _c.dw_range.ctype, _c.dw_bounds.ctype, _c.dw_value.ctype
 
 
+def key_slot(key: Data) -> int:
+    """Returns the key's hash slot, as Redis Cluster computes it."""
+    return int(_c.dw_key_slot(key))
+
+
 def ack_regions(count: int) -> int:
     """Returns the number to add to `acks` so that a write waits for voters in `count` other regions."""
     if not 1 <= _U32.to_c(count) < constants.MAX_REGIONS:

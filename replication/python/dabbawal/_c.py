@@ -790,6 +790,65 @@ dw_server_options = Struct(
     arg=ADDRESS,
     wait_ms=U64,
 )
+dw_slot = Struct(
+    records.Slot,
+    state=ENUM,
+    shard=Chars(33),
+    primary=Chars(64),
+    reserved=Array(U64, 4),
+)
+dw_shard = Struct(
+    records.Shard,
+    name=Chars(33),
+    primary=Chars(64),
+    error=Chars(256),
+    own=INT,
+    removed=INT,
+    reachable=INT,
+    confirmed=INT,
+    followers=U32,
+    slots=U32,
+    retained_slots=U32,
+    differences=U32,
+    primary_node=U64,
+    epoch=U64,
+    unreachable_ms=U64,
+    unarchived_ms=U64,
+    reserved=Array(U64, 4),
+)
+dw_shard_status = Struct(
+    records.ShardStatus,
+    name=Chars(33),
+    deployment=Chars(33),
+    confirmed=INT,
+    removed=INT,
+    replaced=INT,
+    shards=U32,
+    reachable_shards=U32,
+    served_slots=U32,
+    importing_slots=U32,
+    retained_slots=U32,
+    garbage_slots=U32,
+    planned_slots=U32,
+    unserved_slots=U32,
+    move_stage=Chars(16),
+    move_source=Chars(33),
+    move_error=Chars(256),
+    move_keys=U64,
+    move_bytes=U64,
+    move_source_keys=U64,
+    move_source_keys_total=U64,
+    move_lag_commits=U64,
+    move_stalled_ms=U64,
+    move_bytes_per_s=U64,
+    moves=U64,
+    failed_attempts=U64,
+    copied_keys=U64,
+    copied_bytes=U64,
+    deleted_keys=U64,
+    last_hold_us=U64,
+    reserved=Array(U64, 8),
+)
 dw_remote_options = Struct(
     dict,
     user=TEXT,
@@ -1023,6 +1082,10 @@ dw_server_set = Function("dw_server_set", INT, ADDRESS, TEXT, TEXT)
 dw_server_get = Function("dw_server_get", INT, ADDRESS, TEXT, Output(dw_value))
 dw_server_reload = Function("dw_server_reload", INT, ADDRESS)
 dw_metrics = Function("dw_metrics", INT, ADDRESS, Output(dw_value))
+dw_key_slot = Function("dw_key_slot", U32, DATA)
+dw_slot_get = Function("dw_slot_get", INT, ADDRESS, U32, Output(dw_slot))
+dw_shard_list = Function("dw_shard_list", INT, ADDRESS, Output(dw_shard), SIZE, Output(SIZE))
+dw_shard_status_get = Function("dw_shard_status_get", INT, ADDRESS, Output(dw_shard_status))
 dw_remote_open = Function("dw_remote_open", INT, TEXT, Pointer(dw_remote_options), Output(ADDRESS))
 dw_remote_close = Function("dw_remote_close", VOID, ADDRESS)
 dw_remote_call = Function("dw_remote_call", INT, ADDRESS, Pointer(dw_bytes), SIZE, Output(dw_bytes))

@@ -154,6 +154,19 @@ class Administration(Node):
     def overload_target_set(self, ms: int) -> None:
         self._do(_c.dw_overload_target_set, ms)
 
+    # ---- shards
+
+    def slot_get(self, slot: int) -> records.Slot:
+        """Says who serves a slot. `dabbawal.key_slot` returns the slot of a key."""
+        return self._fetch(_c.dw_slot_get, slot)
+
+    def shard_list(self) -> list[records.Shard]:
+        return self._list(_c.dw_shard_list)
+
+    def shard_status_get(self) -> records.ShardStatus:
+        """Raises NotFound if the cluster is not a shard."""
+        return self._fetch(_c.dw_shard_status_get)
+
     # ---- encryption, residency and erasure
 
     def keys_change(self, change: constants.KeyChange) -> None:

@@ -151,4 +151,10 @@ class Residency(Error):
     code = constants.RESIDENCY
 
 
+class WrongShard(Error):
+    """This shard does not serve the key. Nothing was done, and `slot_get` names the owner."""
+
+    code = constants.WRONG_SHARD
+
+
 _KINDS = {kind.code: kind for kind in Error.__subclasses__()}

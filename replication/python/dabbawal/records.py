@@ -607,6 +607,71 @@ class Copy:
 
 
 @dataclass(frozen=True)
+class Slot:
+    """dw_slot"""
+
+    state: constants.SlotState
+    shard: str
+    primary: str
+
+
+@dataclass(frozen=True)
+class Shard:
+    """dw_shard"""
+
+    name: str
+    primary: str
+    error: str
+    own: int
+    removed: int
+    reachable: int
+    confirmed: int
+    followers: int
+    slots: int
+    retained_slots: int
+    differences: int
+    primary_node: int
+    epoch: int
+    unreachable_ms: int
+    unarchived_ms: int
+
+
+@dataclass(frozen=True)
+class ShardStatus:
+    """dw_shard_status"""
+
+    name: str
+    deployment: str
+    confirmed: int
+    removed: int
+    replaced: int
+    shards: int
+    reachable_shards: int
+    served_slots: int
+    importing_slots: int
+    retained_slots: int
+    garbage_slots: int
+    planned_slots: int
+    unserved_slots: int
+    move_stage: str
+    move_source: str
+    move_error: str
+    move_keys: int
+    move_bytes: int
+    move_source_keys: int
+    move_source_keys_total: int
+    move_lag_commits: int
+    move_stalled_ms: int
+    move_bytes_per_s: int
+    moves: int
+    failed_attempts: int
+    copied_keys: int
+    copied_bytes: int
+    deleted_keys: int
+    last_hold_us: int
+
+
+@dataclass(frozen=True)
 class Participant:
     """dw_participant"""
 

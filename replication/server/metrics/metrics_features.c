@@ -23,6 +23,29 @@ static void link_metrics(struct exposition *x, const struct link_status *all) {
   expose_each(x, link_fields, all->at, all->count, sizeof *all->at, link_sample);
 }
 
+static void shard_sample(struct exposition *x, const void *shard, uint64_t value) {
+  const dw_shard *s = shard;
+  if (!s->removed) expose_sample(x, value, ",peer_shard=\"%s\"", expose_label(s->name).text);
+}
+
+static void shard_metrics(struct exposition *x, const struct shard_status *all) {
+  const dw_shard_status *own = &all->own;
+  expose_family(x, "shard_info", METRIC_GAUGE, "Always 1. The labels name this node's shard and its deployment.");
+  expose_sample(x, 1, ",shard=\"%s\",deployment=\"%s\"", expose_label(own->name).text, own->deployment);
+  expose_family(x, "shard_slots", METRIC_GAUGE,
+                "Slots whose keys this shard has, by state: served, importing, retained or garbage.");
+  expose_sample(x, own->served_slots, ",state=\"served\"");
+  expose_sample(x, own->importing_slots, ",state=\"importing\"");
+  expose_sample(x, own->retained_slots, ",state=\"retained\"");
+  expose_sample(x, own->garbage_slots, ",state=\"garbage\"");
+  expose_fields(x, shard_fields, own);
+  expose_fields(x, shard_move_fields, own);
+  expose_each(x, shard_peer_fields, all->at, all->count, sizeof *all->at, shard_sample);
+  expose_family(x, "shard_peer_differs", METRIC_GAUGE,
+                "1 if the shard's users, policies, residency rules or functions differ from this node's.");
+  for (size_t i = 0; i < all->count; i++) shard_sample(x, &all->at[i], all->at[i].differences != 0);
+}
+
 void feature_metrics(struct exposition *x) {
   const struct status_epochs *e = &x->v->epochs;
   expose_each(x, consumer_fields, e->consumers.at, e->consumers.count, sizeof *e->consumers.at, consumer_sample);
@@ -32,6 +55,7 @@ void feature_metrics(struct exposition *x) {
   if (e->links.known) link_metrics(x, &e->links);
   if (!e->prepared.unknown) expose_fields(x, prepared_fields, &e->prepared);
   expose_fields(x, erasure_fields, &e->erasures);
+  if (e->shard.count) shard_metrics(x, &e->shard);
 }
 
 static void region_sample(struct exposition *x, const dw_region_info *r, uint32_t value) {

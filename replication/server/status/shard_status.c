@@ -10,6 +10,7 @@ const struct field_spec shard_fields[] = {
     {FIELD(dw_shard_status, name)},
     /* @status sharding.deployment (string): The id that all shards of the deployment share. */
     {FIELD(dw_shard_status, deployment)},
+    /* @status sharding.confirmed (boolean): False while this shard waits for `dabbawal shard confirm`. */
     {FIELD(dw_shard_status, confirmed), METRIC_GAUGE, "shard_confirmed",
      "1 if this shard may serve its slots. It is 0 after a restore, a start from a copy or a forced promotion."},
     /* @status sharding.replaced (boolean): True if this shard is unconfirmed, and another cluster runs under its name.
@@ -96,6 +97,7 @@ const struct field_spec shard_peer_fields[] = {
     {FIELD(dw_shard, unreachable_ms)},
     {FIELD(dw_shard, retained_slots)},
     {FIELD(dw_shard, unarchived_ms)},
+    /* @status sharding.shards[].reachable (boolean): True if this node can reach its primary. */
     {FIELD(dw_shard, reachable), METRIC_GAUGE, "shard_peer_reachable", "1 if this node can reach the shard's primary."},
     {FIELD(dw_shard, slots), METRIC_GAUGE, "shard_peer_slots", "Slots that the shard owns, according to this node."},
     {0}};
@@ -108,8 +110,9 @@ int shard_status_get(dw_engine *e, struct shard_status *out) {
 }
 
 /* @status sharding.shards[].primary_node (string or null): The node id of its last known primary.
- * @status sharding.shards[].differences (array): The settings that differ from this node's: `users`, `policies`,
- *   `residency` and `functions`. Passwords are not compared. */
+ * @status sharding.shards[].differences (array): The settings that differ from this node's. Passwords are not
+ *   compared.
+ * @status sharding.shards[].differences[] (string): `users`, `policies`, `residency` or `functions`. */
 static bool add_shard(cJSON *list, const dw_shard *s) {
   cJSON *o = json_append_object(list);
   if (!json_fields(o, shard_peer_fields, s) || !json_id_or_null(o, "primary_node", s->primary_node)) return false;

@@ -470,6 +470,19 @@ class Clusters(Case):
         self.assertEqual(copy.history_get().gap, d.GAP_COPY)
         self.assertEqual(self.open("copy", master_key=master_key, read_only=True)["a"], b"1")
 
+    def test_a_shard_says_where_a_key_belongs(self):
+        first, second = address(), address()
+        with (d.Server(f"{self.root}/a", resp=first) as a, d.Server(f"{self.root}/b", resp=second) as b,
+              Client(int(first.rpartition(":")[2])) as to_a, Client(int(second.rpartition(":")[2])) as to_b):
+            self.assertEqual((d.key_slot("{foo}bar"), d.key_slot(b""), b.shard_list()), (12182, 0, []))
+            self.assertRaises(d.NotFound, b.shard_status_get)
+            to_a.call("DW.SHARD", "INIT", "a", first)
+            to_b.call("DW.SHARD", "JOIN", "b", second, to_a.send(("DW.SHARD", "MAP")).reply(binary=True))
+            self.assertRaises(d.WrongShard, b.put, "foo", "v")
+            self.assertEqual(b.slot_get(12182), d.records.Slot(d.SLOT_ELSEWHERE, "a", first))
+            self.assertEqual((a.slot_get(12182).state, a.shard_status_get().served_slots), (d.SLOT_SERVED, d.SLOTS))
+            self.assertEqual([(s.name, s.own, s.slots) for s in b.shard_list()], [("a", 0, d.SLOTS), ("b", 1, 0)])
+
     def test_policies_residency_and_erasure(self):
         db = self.open(region="in", listen=address())
         names = [b"p\0%02d" % i for i in range(10)]

@@ -13,6 +13,7 @@ import clock
 from nodes import Etcd, await_failover_ready, dabbawal
 from processes import HOST, await_, eventually
 from scenes import SOURCE, doctor, leave_in_doubt, play, pretender, with_status
+from shard_cluster import Shards
 
 TYPES = {dict: "object", list: "array", str: "string", int: "number", bool: "boolean", type(None): "null"}
 STANDS_FOR = {"KIND": ("commit", "sync", "apply", "read"), "ACTION": ("restart", "remove")}
@@ -120,6 +121,12 @@ def a_cluster_with_a_link(node, remote):
     status(node)
 
 
+def shards_that_differ(processes):
+    a, b = Shards(processes).start("a", "b")
+    b.call("DW.POLICY", "SET", "PREFIX", "pay:", "priority=critical")
+    eventually("the difference", lambda: status(a.primary), lambda s: s["sharding"]["shards"][1]["differences"])
+
+
 def an_open_erasure(node):
     node.start()
     dabbawal("consumer", "create", node.resp, "slow")
@@ -135,7 +142,7 @@ def a_disk_that_fills_up(node):
 
 
 play(a_cluster_with_all_that_there_is, a_fenced_node_with_a_certificate, a_learner_and_a_replaced_voter, a_cluster_with_a_link,
-     an_open_erasure, a_disk_that_fills_up)
+     shards_that_differ, an_open_erasure, a_disk_that_fills_up)
 with open(f"{SOURCE}/tests/integration/doctor/fields.txt") as f:
     released = {line.strip() for line in f if not line.startswith("#")}
 listed = {f"{page} {name} {types}" for page in seen for name, types in documented(page).items()}

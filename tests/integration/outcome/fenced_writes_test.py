@@ -63,6 +63,9 @@ ONE_AT_A_TIME = """
 """
 UNLINK, RELINK = "DW.MERGE UNLINK both:", "DW.MERGE RELINK both:"
 MIGRATION = "DW.MIGRATION BEGIN $empty a|MULTI; DW.REPLAY a b; SET k v; EXEC|DW.MIGRATION END b c"
+SHARDING = "DW.SHARD INIT a $unused|DW.SHARD LOGIN USER ann|DW.SHARD REPLACE $unused|DW.SHARD LEAVE FORCE"
+# These have the same handler as those above. They need a confirmed shard, and each forced promotion ends that.
+LIKE_SHARDING = "DW.SHARD JOIN|DW.SHARD PLAN|DW.SHARD CANCEL|DW.SHARD REMOVE|DW.SHARD LEARN|DW.SHARD CONFIRM|DW.SHARD CLAIM"
 FLUSHES = "FLUSHDB|FLUSHALL"
 USER_CHANGES, FIRST_USER = "ACL SETUSER ann on|ACL DELUSER ann", ["ACL", "SETUSER", "default", "on", ">secret", "+@all", "~*"]
 UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does these only once
@@ -70,7 +73,7 @@ UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does th
 # These commands write nothing to the log for which they wait. Every other DW and ACL command needs a sample above.
 NO_COMMIT = re.compile(r"""dw\.(lsn|routed|group|read|readpoint|mode|bulk|status|checksum|booked|wait|token|prepared|promote|follow|forget|rejoin|diverged
     |anchors|backup|declarecopy|hold|compliance|digest|erased|erasuremark|shares|config\|.*|drill\|.*)|acl\|(whoami|users|getuser|dryrun|cat|log)
-    |.*\|(list|show|state|status|reads|check|open|read|close|consumers|pull|help)""", re.VERBOSE)
+    |.*\|(list|show|state|status|reads|check|open|read|close|consumers|pull|map|poll|help)""", re.VERBOSE)
 
 
 def samples(text):
@@ -241,7 +244,7 @@ def has_reply(connection):
 
 def every_command_has_a_sample(cluster):
     covered = set()
-    for sample in samples(f"{UPGRADE}|{FLUSHES}|{USER_CHANGES}|{NAMING}|{UNLINK}|{RELINK}|{KEY_WRITES}|{ONE_AT_A_TIME}|{MIGRATION}"):
+    for sample in samples(f"{UPGRADE}|{FLUSHES}|{USER_CHANGES}|{NAMING}|{UNLINK}|{RELINK}|{KEY_WRITES}|{ONE_AT_A_TIME}|{MIGRATION}|{SHARDING}|{LIKE_SHARDING}"):
         for words in map(str.split, sample.lower().split(";")):
             covered |= {words[0], "|".join(words[:2])}
     for command in cluster.call("COMMAND"):
@@ -275,6 +278,15 @@ def a_migration_reports_its_outcomes(processes):
     for sample in samples(MIGRATION):
         cluster.check_outcomes(sample)
     assert cluster.call("GET", "k") == "v"
+
+
+@clock.controlled()
+def a_shard_reports_its_outcomes(processes):
+    cluster = Cluster(processes)
+    cluster.any_write = "DW.GOON",
+    cluster.call(*UPGRADE.split())  # the first sample would otherwise begin with that
+    for sample in samples(SHARDING):
+        cluster.check_outcomes(sample)
 
 
 def unlinking_reports_its_outcome(cluster):
@@ -320,5 +332,5 @@ def a_change_is_not_done_if_only_the_upgrade_before_it_was_logged(processes):
     assert cluster.primary.ask("GET", "ready") == "yes", "the cluster asks for a password"
 
 
-play(every_command_reports_its_outcome, a_migration_reports_its_outcomes, the_upgrade_and_user_changes_report_their_outcome,
+play(every_command_reports_its_outcome, a_shard_reports_its_outcomes, a_migration_reports_its_outcomes, the_upgrade_and_user_changes_report_their_outcome,
      a_change_is_not_done_if_only_the_upgrade_before_it_was_logged)

@@ -26,6 +26,7 @@ import clock  # noqa: E402
 from browser import Browser  # noqa: E402
 from nodes import Etcd, Node, dabbawal, peers, run, start_cluster, tls_context, use_programs  # noqa: E402
 from processes import HOST, Processes, await_, free_ports  # noqa: E402
+from shard_cluster import Shards  # noqa: E402
 
 PASSWORD = "open-sesame-please"
 REGION, CLUSTER = '<img src=x onerror="hit=1">', "</title><script>hit=1</script>" + "W" * 30
@@ -273,6 +274,18 @@ def links_and_prepared_transactions(p, page):
     there.kill()
 
 
+def all_shards_are_shown(p, page):
+    shards = Shards(p)
+    east, west = shards.start("east", "west")
+    west.call("DW.POLICY", "SET", "PREFIX", "pay:", "priority=critical")
+    page.open(east.primary)
+    page.shows("#shards", "2 of 2 shards reachable", "16,384 slots", f"primary {west.addresses}", "differs in policies")
+    west.primary.kill()
+    page.shows("#shards .warning", "west", "unreachable")
+    page.look("shards")
+    east.primary.kill()
+
+
 @clock.controlled()
 def a_learner_and_a_pending_change(p, page):
     primary = Node(p, "v1").start("--name=n1", "--region=pune")
@@ -374,7 +387,7 @@ with Processes("page") as processes:
     with Browser(processes.dir, f"--ignore-certificate-errors-spki-list={key_pin('certs/node-t1/tls.crt')}") as chromium:
         tab = Page(chromium)
         tests = [three_nodes_with_a_coordinator, a_primary_that_takes_no_writes, a_learner_and_a_pending_change, markup_stays_text,
-                 links_and_prepared_transactions, with_tls_and_users]
+                 links_and_prepared_transactions, all_shards_are_shown, with_tls_and_users]
         for test in [*tests, twenty_followers] if ARGS.shots else tests:
             test(processes, tab)
             tab.leave()

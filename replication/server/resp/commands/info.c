@@ -349,6 +349,31 @@ static void info_cluster(struct conn *c, struct buf *b, const dw_status *s) {
   add(b, "# Cluster\r\ncluster_enabled:%d\r\n", conn_sees_cluster(c));
 }
 
+static void info_shards(struct conn *c, struct buf *b, const dw_status *s) {
+  struct shard_status *all = shard_in_use(c->s->e) ? malloc(sizeof *all) : NULL;
+  const size_t count = all && shard_status_get(c->s->e, all) == DW_OK ? all->count : 0;
+  (void)s;
+  add(b, "# Shards\r\n");
+  if (count) {
+    const dw_shard_status *own = &all->own;
+    add(b, "dw_shard:%s\r\ndw_shard_confirmed:%d\r\ndw_shards:%u\r\ndw_shards_reachable:%u\r\n", own->name,
+        own->confirmed, own->shards, own->reachable_shards);
+    add(b, "dw_slots:served=%u,importing=%u,retained=%u,garbage=%u,planned=%u,unserved=%u\r\n", own->served_slots,
+        own->importing_slots, own->retained_slots, own->garbage_slots, own->planned_slots, own->unserved_slots);
+    add(b, "dw_move:stage=%s,source=%s,keys=%llu,bytes=%llu,stalled_ms=%llu\r\n", own->move_stage, own->move_source,
+        (unsigned long long)own->move_keys, (unsigned long long)own->move_bytes,
+        (unsigned long long)own->move_stalled_ms);
+    add_text(b, "dw_move_error", own->move_error);
+  }
+  for (size_t i = 0, number = 0; i < count; i++) {
+    dw_shard *one = &all->at[i];
+    if (one->removed) continue;
+    add(b, "dw_shard%zu:name=%s,primary=%s,slots=%u,followers=%u,reachable=%d,confirmed=%d\r\n", number++, one->name,
+        as_value(one->primary, true), one->slots, one->followers, one->reachable, one->confirmed);
+  }
+  free(all);
+}
+
 static void info_keyspace(struct conn *c, struct buf *b, const dw_status *s) {
   struct database_count all[DATABASES];
   const uint64_t now_ms = dw_now_ms(c->s->e);
@@ -380,6 +405,7 @@ static const struct section {
     {"commandstats", true, PERM_MONITOR, info_commands},
     {"errorstats", false, PERM_MONITOR, info_errors},
     {"cluster", false, 0, info_cluster},
+    {"shards", true, PERM_MONITOR, info_shards},
     {"keyspace", false, PERM_MONITOR, info_keyspace},
 };
 

@@ -67,6 +67,10 @@ void findings_of_erasures(struct findings *, const cJSON *status, const char *se
 void findings_of_migration(struct findings *, const cJSON *status);
 void findings_of_prepared(struct findings *, const cJSON *status, const char *self);
 void findings_of_links(struct findings *, const cJSON *status, const char *self); /* to other clusters */
+void findings_of_shards(struct findings *, const cJSON *status, const char *self);
+/* Formats the `differences` of an entry in `sharding.shards`, such as "users and policies". The text is not cleaned. */
+#define SHARD_DIFFERENCES_BYTES 100u
+void shard_differences(const cJSON *shard, char out[SHARD_DIFFERENCES_BYTES]);
 
 /* Adds a finding and returns it, so that the caller can add advice. The pointer is never NULL and is valid until the
  * next call. A finding with the same name and `about` as an earlier one is discarded. */

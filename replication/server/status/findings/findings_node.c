@@ -670,6 +670,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   findings_of_prepared(all, status, l.hints.self);
   findings_of_erasures(all, status, l.hints.self);
   findings_of_migration(all, status);
+  findings_of_shards(all, status, l.hints.self);
   look_at_remarks(&l);
   copy_newer_findings(&l);
 }

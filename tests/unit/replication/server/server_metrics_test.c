@@ -37,6 +37,7 @@ static void fill_view(void) {
   view.epochs.links.known = true;
   view.epochs.links.count = 1;
   view.epochs.links.at[0].state = DW_LINK_STREAMING;
+  view.epochs.shard.count = 1;
   view.has_failover = view.has_resp = true;
   view.resp.command_count = 1;
   view.resp.by_command[0].name = "get";
