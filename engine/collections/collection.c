@@ -6,6 +6,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/field_ttl.h"
+#include "engine/collections/peek.h"
 #include "engine/collections/records.h"
 #include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
@@ -151,6 +152,26 @@ static int put_metadata(struct collection *c, bool empty) {
   int rc = buf_splice(all, 0, 0, &(struct slice){bytes, n}, 1);
   if (rc == DW_OK) rc = batch_put_head(out, out->tag, c->ns, c->key.data, c->key.n, &head, all->data, all->len);
   return rc ? rc : buf_splice(all, 0, n, NULL, 0);
+}
+
+int collection_put_metadata_copy(dw_batch *out, uint8_t ns, struct slice key, const struct value_head *head,
+                                 struct slice value, struct slice id, enum metadata_origin origin) {
+  struct collection c;
+  collection_init(&c, &(struct keyspace){.out = out}, ns, key, VALUE_BYTES);
+  int rc = collection_parse(&c, head, &value);
+  if (rc == DW_OK && !c.large) rc = append_slice(&c.inline_records, value);
+  if (id.n) memcpy(c.id, id.data, c.id_n = id.n);
+  if (origin != METADATA_AS_LOGGED) {
+    c.operation = c.type == VALUE_SPLIT ? DID_SPLIT : DID_RESTORE;
+    c.complete = origin == METADATA_NEW_WHOLE;
+    c.rebuilt = c.moved = false;
+    c.previous_count = c.renewed_ms = 0;
+    c.put_records = c.type == VALUE_STREAM || c.count >= 63 ? UINT64_MAX : (2ull << c.count) - 1;
+    if (c.type == VALUE_SPLIT) c.state[STATE_LENGTH_BEFORE] = 0;
+  }
+  if (rc == DW_OK) rc = put_metadata(&c, !c.count && c.type != VALUE_STREAM);
+  collection_close(&c);
+  return rc;
 }
 
 static int delete_key(struct collection *c) {

@@ -23,4 +23,15 @@ dw_range collection_record_range(struct slice id, uint8_t end[COLLECTION_ID_BYTE
  * long_writes_bound. */
 bool collection_may_be_unfinished(struct slice id, dw_lsn bound, dw_lsn *lsn);
 
+/* What copied metadata says about its commit. */
+enum metadata_origin {
+  METADATA_AS_LOGGED,
+  METADATA_NEW_WHOLE, /* the collection replaces its key, and the commit has all of its records */
+  METADATA_NEW_STAGED /* the same, but earlier commits have them */
+};
+/* Puts a copy of the metadata under the key, for the cluster of the batch's value tag. `id` is the copy's, and is empty
+ * for a small collection. Errors: those of batch_put_head, DW_CORRUPT. */
+int collection_put_metadata_copy(dw_batch *, uint8_t ns, struct slice key, const struct value_head *, struct slice metadata,
+                                 struct slice id, enum metadata_origin);
+
 #endif

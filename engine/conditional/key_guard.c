@@ -21,12 +21,13 @@ void write_view_skip_guard(struct write_view *v) {
   v->skips_guard = true;
 }
 
-/* A worker reads the store, but only after it has applied what the leader had logged. */
 int write_view_check_guard(struct write_view *v, uint8_t ns, struct slice key) {
   if (v->skips_guard) return DW_OK;
   const int rc = key_guard_check_read(v->e, ns, key, (struct read_position){.lsn = UINT64_MAX});
-  if (rc && !v->worker) v->unsettled = true; /* the refusal depends on a record that may not be committed */
-  return rc;
+  if (v->worker) return rc;
+  if (rc) v->unsettled = true; /* the refusal depends on a record that may not be committed */
+  if (rc || !v->locking.takes || ns != NS_USER) return rc;
+  return key_guard_of(v->e)->may_change(v, key) ? DW_OK : write_trigger_wait(v); /* the write would lock the key */
 }
 
 int key_guard_check_write(struct write_view *v) {

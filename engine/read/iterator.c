@@ -28,7 +28,8 @@ struct dw_iter {
   dw_point point;
   uint64_t now_ms, deadline_ms;           /* the iterator's creation time; the current value's expiry time */
   uint64_t first_field_ms, last_field_ms; /* of the current value, if it is a hash */
-  uint8_t type;                           /* of the current value */
+  dw_lsn first_reserved;                  /* of the current value */
+  uint8_t type;                           /* likewise */
   bool valid, shows_collections, shows_metadata;
   int wrong; /* the last seek had an invalid argument */
   const char *key, *val;
@@ -245,7 +246,7 @@ static bool take_record(dw_iter *i) {
     return false;
   }
   i->val = i->it->ops->iter_value(i->it, &i->vlen);
-  i->deadline_ms = 0;
+  i->deadline_ms = i->first_reserved = 0;
   i->type = VALUE_BYTES;
   if (!value_tagged(tag, i->val, i->vlen)) return true;
   const size_t skip = value_head_get(tag, i->val, i->vlen, &head);
@@ -253,6 +254,7 @@ static bool take_record(dw_iter *i) {
   i->vlen -= skip;
   i->deadline_ms = head.deadline_ms;
   i->type = head.type;
+  i->first_reserved = head.first_reserved;
   i->first_field_ms = head.first_field_ms;
   i->last_field_ms = head.last_field_ms;
   if (deadline_passed(value_expiry_ms(&head), i->now_ms)) return false;
@@ -337,6 +339,7 @@ uint8_t engine_iter_type(const dw_iter *i) {
 
 struct value_head engine_iter_head(const dw_iter *i) {
   struct value_head head = {.type = engine_iter_type(i), .deadline_ms = dw_iter_deadline(i)};
+  if (dw_iter_valid(i)) head.first_reserved = i->first_reserved;
   if (head.type != VALUE_HASH) return head;
   head.first_field_ms = i->first_field_ms;
   head.last_field_ms = i->last_field_ms;

@@ -46,6 +46,8 @@ int shard_map_read(dw_engine *, struct shard_map *out);
  * is 0 if nothing was written. It has the errors of shard_map_step and of dw_write, and DW_UNSUPPORTED until all nodes
  * support sharding. SHARD_INIT and SHARD_JOIN also return DW_INVALID for data or settings that a shard cannot have. */
 int shard_change(dw_engine *, const struct shard_step *, dw_lsn *lsn);
+/* Syncs the log, and waits until no failover can lose what is applied now. Has the errors of failover_safety_await. */
+int shard_await_safety(dw_engine *);
 /* The decide function of shard_change. Its argument is the struct shard_step. */
 int shard_decide(void *step, struct write_view *, dw_batch *out);
 

@@ -118,6 +118,14 @@ int shard_commit_safely(dw_engine *e, const struct conditional_write *write, dw_
   return dw_fail_in_doubt(dw_fail_prefix(rc, "the shard map has changed, but a failover could still undo that"), commit.lsn);
 }
 
+int shard_await_safety(dw_engine *e) {
+  struct engine_positions now;
+  engine_positions(e, &now);
+  int rc = now.durable_lsn < now.applied.lsn ? dw_sync(e, NULL) : DW_OK;
+  if (rc == DW_OK) rc = failover_safety_await(e, &(struct awaited_commit){now.applied.lsn, now.epoch, failover_safe_copies(e)}, 0);
+  return rc ? dw_fail_prefix(rc, "a hand-over needs enough followers that no failover can undo it") : DW_OK;
+}
+
 int shard_change(dw_engine *e, const struct shard_step *step, dw_lsn *lsn) {
   struct shard_step copy = *step;
   const struct conditional_write write = {shard_decide, &copy};

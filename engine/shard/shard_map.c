@@ -29,6 +29,12 @@ int shard_map_find(const struct shard_map *m, const char *name) {
   return -1;
 }
 
+bool shard_map_knows(const struct shard_map *m, const struct shard_entry *other) {
+  const int i = shard_map_find(m, other->name);
+  return i >= 0 && i != m->self && m->shards[i].incarnation == other->incarnation &&
+         shard_history_equal(m->shards[i].history, other->history);
+}
+
 bool shard_name_is_valid(const char *name) {
   const size_t n = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-");
   return n && n < SHARD_NAME_BYTES && !name[n];

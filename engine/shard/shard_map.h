@@ -87,6 +87,8 @@ struct shard_map *shard_map_create(void); /* zeroed; the caller frees it. NULL: 
 int shard_map_encode(const struct shard_map *, struct buf *out);         /* appends; DW_NO_MEMORY */
 int shard_map_decode(const void *bytes, size_t n, struct shard_map *);   /* DW_CORRUPT, DW_UNSUPPORTED */
 int shard_map_find(const struct shard_map *, const char *name);          /* returns the index, or -1 */
+/* Returns true if the map has the entry of another shard in this incarnation. */
+bool shard_map_knows(const struct shard_map *, const struct shard_entry *);
 bool shard_name_is_valid(const char *name);
 bool shard_map_names(const struct shard_map *, struct shard_history);    /* computes `is_confirmed` */
 /* Returns the number of slots in this state. `out` may be NULL. */

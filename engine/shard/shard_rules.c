@@ -116,10 +116,7 @@ static int merge_entries(const struct change *c) {
 
 /* True if the map comes from another shard, and from the incarnation that this map knows. */
 static bool is_current(const struct shard_map *m, const struct shard_map *other) {
-  const int i = shard_map_find(m, name_of(other));
-  const struct shard_entry *theirs = &other->shards[other->self];
-  return i >= 0 && i != m->self && m->shards[i].incarnation == theirs->incarnation &&
-         shard_history_equal(m->shards[i].history, theirs->history);
+  return shard_map_knows(m, &other->shards[other->self]);
 }
 
 /* Returns the map that the shard with this index has sent, or NULL. */

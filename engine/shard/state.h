@@ -23,7 +23,7 @@ struct live_slot {
 struct freeze {
   enum { FREEZE_NONE, FREEZE_PREPARES, FREEZE_WRITES } holds;
   uint64_t epoch, export_id;
-  uint8_t target;
+  char target[SHARD_NAME_BYTES];
   struct slot_set slots;
 };
 

@@ -72,10 +72,15 @@ int reservation_get_for_client(struct write_view *v, const dw_token *id, struct 
   return rc == DW_OK && reservation_is_pending(r) ? token_fail_pending() : rc;
 }
 
-static int put(dw_engine *e, struct write_view *v, dw_batch *out, const struct reservation *r) {
+bool reservation_id_of_key(const uint8_t *key, size_t n, uint8_t id[RESERVATION_ID_BYTES]) {
+  if (n != 1 + RESERVATION_ID_BYTES || key[0] != BY_ID) return false;
+  memcpy(id, key + 1, RESERVATION_ID_BYTES);
+  return true;
+}
+
+int reservation_put_record(dw_batch *out, const struct reservation *r) {
   uint8_t head[HEAD_BYTES], key[RESERVATION_DUE_BYTES];
   struct buf val = {0};
-  const bool bound = r->state == RESERVATION_HELD;
   head[0] = (uint8_t)r->state;
   put_u64(head + 1, r->due_ms);
   put_u64(head + 9, (uint64_t)r->amount);
@@ -85,9 +90,33 @@ static int put(dw_engine *e, struct write_view *v, dw_batch *out, const struct r
   int rc = buf_append(&val, head, sizeof head);
   if (rc == DW_OK) rc = buf_append(&val, r->key.data, r->key.len);
   if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, id_key(r->id, key), val.data, val.len);
-  if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key), "\1", bound ? 1 : 0);
   buf_free(&val);
-  if (rc == DW_OK) reservations_schedule(e, write_view_lsn(v), r->due_ms);
+  return rc;
+}
+
+static int put_and_schedule(struct write_view *v, dw_batch *out, const struct reservation *r, bool is_bound) {
+  uint8_t key[RESERVATION_DUE_BYTES];
+  int rc = reservation_put_record(out, r);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key), "\1", is_bound);
+  if (rc == DW_OK) reservations_schedule(write_view_engine(v), write_view_lsn(v), r->due_ms);
+  return rc;
+}
+
+static int put(struct write_view *v, dw_batch *out, const struct reservation *r) {
+  return put_and_schedule(v, out, r, r->state == RESERVATION_HELD);
+}
+
+/* The expiry expects no record that is due before the commit that logs it. An anonymous record, or one for another
+ * counter, never replaces a record of this cluster. */
+int reservation_adopt(struct write_view *v, dw_batch *out, struct reservation *r, bool is_bound) {
+  struct reservation ours = {.state = 0};
+  uint8_t key[RESERVATION_DUE_BYTES];
+  int rc = reservation_get(v, r->id, &ours);
+  const bool is_same = rc == DW_OK && (reservation_is_pending(&ours) || (ours.key.len == r->key.len && memcmp(ours.key.data, r->key.data, r->key.len) == 0));
+  if (is_same) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(&ours, key));
+  if (r->due_ms < write_view_now_ms(v)) r->due_ms = write_view_now_ms(v);
+  if (rc == DW_NOT_FOUND || (rc == DW_OK && is_same)) rc = put_and_schedule(v, out, r, is_bound);
+  buf_free(&ours.key);
   return rc;
 }
 
@@ -118,7 +147,7 @@ static int refund(struct write_view *v, dw_batch *out, const struct reservation 
   return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
-static int put_ended(dw_engine *e, struct write_view *v, dw_batch *out, struct reservation *r,
+static int put_ended(struct write_view *v, dw_batch *out, struct reservation *r,
                      enum reservation_state state) {
   uint8_t key[RESERVATION_DUE_BYTES];
   const int rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
@@ -126,7 +155,7 @@ static int put_ended(dw_engine *e, struct write_view *v, dw_batch *out, struct r
   r->state = state;
   r->ended = write_view_lsn(v);
   r->due_ms = (made > now ? made : now) + RESERVATION_KEPT_MS; /* by then, can_be_new rejects the id as too old */
-  return rc ? rc : put(e, v, out, r);
+  return rc ? rc : put(v, out, r);
 }
 
 int reservation_end(dw_engine *e, struct write_view *v, dw_batch *out, struct reservation *r,
@@ -143,7 +172,7 @@ int reservation_end(dw_engine *e, struct write_view *v, dw_batch *out, struct re
                  (long long)r->amount, (ull)r->reserved);
     rc = DW_OK;
   }
-  return rc ? rc : put_ended(e, v, out, r, state);
+  return rc ? rc : put_ended(v, out, r, state);
 }
 
 static int clear_details(struct reservation *r) {
@@ -153,9 +182,8 @@ static int clear_details(struct reservation *r) {
 }
 
 int reservation_anonymize(struct write_view *v, dw_batch *out, struct reservation *r) {
-  dw_engine *e = write_view_engine(v);
   const int rc = clear_details(r);
-  return rc ? rc : r->state == RESERVATION_HELD ? put_ended(e, v, out, r, RESERVATION_CANCELLED) : put(e, v, out, r);
+  return rc ? rc : r->state == RESERVATION_HELD ? put_ended(v, out, r, RESERVATION_CANCELLED) : put(v, out, r);
 }
 
 bool reservation_anonymize_confirmed(const struct wal_op *op, uint8_t record[RESERVATION_ANONYMOUS_BYTES]) {
@@ -173,7 +201,7 @@ int reservation_record_replayed(struct write_view *v, const dw_token *id, bool p
   if (*added && pending && token_check_not_revoked(v, id) == DW_CONFLICT) *added = false, rc = DW_OK;
   if (*added && (rc = clear_details(&r)) == DW_OK) {
     r.left = pending;
-    rc = put_ended(write_view_engine(v), v, out, &r, pending ? RESERVATION_CANCELLED : RESERVATION_CONFIRMED);
+    rc = put_ended(v, out, &r, pending ? RESERVATION_CANCELLED : RESERVATION_CONFIRMED);
   }
   buf_free(&r.key);
   return rc;
@@ -210,6 +238,17 @@ int reservations_each_held(struct write_view *v, int (*fn)(void *arg, const stru
 
 static int see_applied(void *arg, const char *val, size_t n) {
   return reservation_read(val, n, arg);
+}
+
+static int see_applied_bound(void *arg, const char *val, size_t n) {
+  return see_bound(arg, NULL, val, n);
+}
+
+int reservation_look(dw_snapshot *s, struct reservation *r, bool *is_bound) {
+  uint8_t key[RESERVATION_DUE_BYTES];
+  struct value_head head;
+  const int rc = engine_snapshot_look(s, NS_RESERVATIONS, key, id_key(r->id, key), &head, see_applied, r);
+  return rc ? rc : engine_snapshot_look(s, NS_RESERVATIONS, key, reservation_due_key(r, key), &head, see_applied_bound, is_bound);
 }
 
 static int get_applied(dw_engine *e, const dw_token *id, struct reservation *r) {
@@ -302,7 +341,7 @@ static int reserve(struct write_view *v, dw_batch *out, struct asked *a, struct 
   r->due_ms = now + a->hold_ms;
   r->amount = a->amount;
   r->reserved = write_view_lsn(v);
-  rc = put(a->e, v, out, r);
+  rc = put(v, out, r);
   return rc ? rc : counter_write_deltas(v, out, &notes);
 }
 

@@ -90,6 +90,16 @@ int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id
  * and sets *added, unless it is confirmed or held here. With `pending`, it makes an unknown id pending instead. */
 int reservation_record_replayed(struct write_view *, const dw_token *id, bool pending, dw_batch *out, bool *added);
 
+/* ---- for copying reservations to another cluster ----------------------------------------------------- */
+
+/* Returns false if the key, which has no namespace, is not that of a record. */
+bool reservation_id_of_key(const uint8_t *key, size_t n, uint8_t id[RESERVATION_ID_BYTES]);
+/* Reads the reservation with the id in *r, and whether it is bound to a lifetime of its counter. */
+int reservation_look(dw_snapshot *, struct reservation *r, bool *is_bound);
+int reservation_put_record(dw_batch *out, const struct reservation *); /* without its due time */
+/* Stores such a record from another cluster. It may postpone the due time to the present. */
+int reservation_adopt(struct write_view *, dw_batch *out, struct reservation *, bool is_bound);
+
 /* ---- reservations_expire.c -------------------------------------------------------------------------------- */
 
 /* Reports that the commit about to be logged at this LSN makes a record due at due_ms. Requires the log role. */

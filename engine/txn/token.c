@@ -44,7 +44,7 @@ int dw_batch_token(dw_batch *b, const dw_token *t) {
 
 /* ---- token records ----------------------------------------------------------------------------------- */
 
-#define FIXED_BYTES 9u /* kind and LSN */
+#define FIXED_BYTES TOKEN_FIXED_BYTES
 #define RESULTS (sizeof((struct plan_result *)0)->added / sizeof(int64_t))
 
 int token_record_see(void *arg, const char *val, size_t n) {
@@ -108,24 +108,8 @@ static int note(struct write_view *v, const dw_token *t, uint8_t kind, const str
 
 static const char revoked_key[] = CLUSTER_GIVEN_UP_KEY;
 
-static int see_token(void *arg, const struct value_head *head, const char *val, size_t n) {
-  (void)head;
-  memcpy(arg, val, n < TOKEN_BYTES ? n : TOKEN_BYTES);
-  return DW_OK;
-}
-
-/* Sets *highest to all zero if no token was ever revoked. */
-static int highest_revoked(struct write_view *v, dw_token *highest) {
-  *highest = (dw_token){0};
-  const int rc = write_view_get(v, NS_CLUSTER, revoked_key, sizeof revoked_key - 1, see_token, highest->bytes);
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
 static int revoke_token(struct write_view *v, const dw_token *t, dw_batch *out) {
-  dw_token highest;
-  int rc = highest_revoked(v, &highest);
-  if (rc == DW_OK && memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0)
-    rc = batch_put_in(out, NS_CLUSTER, revoked_key, sizeof revoked_key - 1, t->bytes, TOKEN_BYTES);
+  const int rc = token_raise_limit(v, out, revoked_key, sizeof revoked_key - 1, t->bytes);
   return rc ? rc : note(v, t, TOKEN_REVOKED, NULL, NULL, out);
 }
 
@@ -142,9 +126,9 @@ int token_check_not_revoked(struct write_view *v, const dw_token *t) {
   dw_token floor, highest;
   int rc = look(v, t, &r, NULL);
   if (rc != DW_NOT_FOUND) return rc == DW_OK && r.kind == TOKEN_REVOKED ? refuse_revoked(&r) : rc;
-  rc = highest_revoked(v, &highest);
+  rc = token_read_limit(v, revoked_key, sizeof revoked_key - 1, &highest);
   if (rc || memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0) return rc;
-  rc = token_floor(v, &floor);
+  rc = token_known_from(v, &floor);
   if (rc || memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return rc;
   return token_fail_stale("nothing was done: the reservation id (an idempotency token) is so old that the cluster no "
                           "longer remembers whether dw_outcome revoked it. Use a new id");
@@ -162,7 +146,7 @@ static int can_be_new(struct write_view *v, const dw_token *t) {
         "and the limit is %u s. Check the client's clock",
         (ull)((ms - now) / 1000), TOKEN_AHEAD_MS / 1000);
   if (ms + TOKEN_MIN_KEEP_MS > now) return DW_OK;
-  int rc = token_floor(v, &floor);
+  int rc = token_known_from(v, &floor);
   if (rc) return rc;
   if (ms + keep >= now && memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return DW_OK;
   const uint64_t reach = now - token_ms(floor.bytes) < keep ? now - token_ms(floor.bytes) : keep;

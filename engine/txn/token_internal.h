@@ -3,6 +3,7 @@
  *   NS_TOKENS   token:16                 -> kind:u8 lsn:u64 added_n:varint added_n * value:u64  extra
  *   NS_CLUSTER  CLUSTER_TOKENS_KEY       -> floor:16
  *   NS_CLUSTER  CLUSTER_GIVEN_UP_KEY     -> the highest token that dw_outcome has revoked:16
+ *   NS_CLUSTER  CLUSTER_MOVED_TOKENS_KEY -> the highest floor of the clusters from which keys have moved here:16
  *   NS_CLUSTER  TOKEN_REMOVAL_PREFIX commit_ms:6 token:16  -> the token's record without its long reply
  *   NS_CLUSTER  TOKEN_LONG_RATE_KEY      -> the time in microseconds when the whole burst is available again:u64
  *
@@ -23,6 +24,7 @@
 #include "wal/base/status.h"
 
 #define TOKEN_BYTES 16u
+#define TOKEN_FIXED_BYTES 9u /* the kind and the LSN, with which a record begins */
 #define TOKEN_MIN_KEEP_MS 60000u /* the minimum retention, however many tokens there are */
 #define TOKEN_AHEAD_MS 3600000u  /* how far a token may be ahead of cluster time, to allow for clock skew */
 
@@ -79,6 +81,17 @@ int token_outcome(dw_engine *, const dw_write_options *, const dw_token *, const
  * a write was refused, and repeating it now would overwrite the later one. Blocks; the errors are dw_write's. */
 int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *, size_t count, dw_lsn *lsn);
 
+/* ---- tokens from another cluster (token_adopt.c) ----------------------------------------------------- */
+
+/* Takes the put of a token's record or removal record, whose LSN identifies the copy. It is left out if this cluster has
+ * forgotten such old tokens, or has a record that says more. */
+int token_adopt(struct write_view *, dw_batch *out, const struct wal_op *, const dw_token *floor);
+/* Raises the token that is stored under this key of NS_CLUSTER. */
+int token_raise_limit(struct write_view *, dw_batch *out, const void *key, size_t klen, const uint8_t token[TOKEN_BYTES]);
+int token_read_limit(struct write_view *, const void *key, size_t klen, dw_token *); /* all zero if there is none */
+/* Gets the first token that is certainly unused if it has no record: the higher of the two floors. */
+int token_known_from(struct write_view *, dw_token *);
+
 /* ---- long replies (token_long_reply.c) -------------------------------------------------------------- */
 
 /* A reply up to TOKEN_REPLY_BYTES lives as long as its token. A longer one is removed after TOKEN_LONG_REPLY_MS, and
@@ -93,6 +106,12 @@ int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *
 #define TOKEN_REMOVAL_PREFIX "long-reply:"
 #define TOKEN_REMOVAL_KEY_BYTES (sizeof TOKEN_REMOVAL_PREFIX - 1 + 6 + TOKEN_BYTES)
 #define TOKEN_DUE_MAX 256u
+
+/* Returns the token in a removal record's key, or NULL for another key of NS_CLUSTER. */
+static inline const uint8_t *token_of_removal_key(const uint8_t *key, size_t n) {
+  const bool is = n == TOKEN_REMOVAL_KEY_BYTES && memcmp(key, TOKEN_REMOVAL_PREFIX, sizeof TOKEN_REMOVAL_PREFIX - 1) == 0;
+  return is ? key + n - TOKEN_BYTES : NULL;
+}
 
 struct store;
 struct due_replies {

@@ -16,6 +16,7 @@
 #include "replication/archive/service.h"
 #include "replication/links/link_service.h"
 #include "replication/tls/tls.h"
+#include "replication/shards/mover.h"
 #include "replication/shards/peers.h"
 #include "replication/two_phase/resolver.h"
 #include "replication/node/audit_anchor_relay.h"
@@ -401,6 +402,7 @@ static int start_services(dw_engine *e, dw_engine **out) {
   if (rc == DW_OK) rc = link_service_create(e);
   if (rc == DW_OK) rc = two_phase_resolver_create(e);
   if (rc == DW_OK) rc = shard_peers_create(e);
+  if (rc == DW_OK) rc = shard_mover_create(e);
   const struct dw_message why = dw_error_keep();
   if (rc)
     (void)node_close_engine(e);
@@ -465,6 +467,7 @@ int dw_close(dw_engine *e) {
 
 int node_close_engine(dw_engine *e) {
   engine_await_calls(e);
+  shard_mover_stop(e);
   shard_peers_stop(e);
   link_service_stop(e);
   two_phase_resolver_stop(e);
@@ -476,6 +479,7 @@ int node_close_engine(dw_engine *e) {
     node_free(n);
   }
   shard_peers_destroy(e);
+  shard_mover_destroy(e);
   link_service_destroy(e);
   two_phase_resolver_destroy(e);
   struct node_services *services = engine_services(e);

@@ -7,7 +7,8 @@
 
 /* The first registers the service, which has no thread until the cluster is a shard. Errors: DW_NO_MEMORY. */
 int shard_mover_create(dw_engine *);
-void shard_mover_destroy(dw_engine *); /* also after an error */
+void shard_mover_stop(dw_engine *);    /* waits for the thread */
+void shard_mover_destroy(dw_engine *); /* after that; both also after an error */
 
 /* The counters begin at 0 when the node starts. */
 struct move_progress {

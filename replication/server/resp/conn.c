@@ -42,6 +42,7 @@
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/exec/writes/write_admission.h"
 #include "replication/server/resp/feed/feed_commands.h"
+#include "replication/server/resp/shards/export_commands.h"
 #include "replication/server/resp/links/link_commands.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/exec/closing.h"
@@ -68,6 +69,7 @@ void conn_unref(struct conn *c) {
   large_command_free(c);
   backup_release_checkpoint(c);
   feed_reader_close(c);
+  slot_export_close(c);
   link_sender_close(c);
   auth_free(c);
   tracker_release(c->tracker);

@@ -11,7 +11,7 @@
   X(admin) X(audit) X(backup) X(encryption) X(hold) X(member) X(policy) X(erasure) X(erased_keys) X(residency) X(compliance) \
   X(drill) X(bit) X(lcs) X(hash) X(hash_expire) X(set) X(map) X(list) X(list_pop) X(blocking_pop) X(zset) X(zset_range) \
   X(zset_combine) X(sort) X(stream) X(stream_read) X(stream_pending) X(stream_admin) X(dump) X(feed) X(digest) \
-  X(merge_rule) X(conflict) X(link) X(migration) X(shard) X(function) X(hyperloglog) X(geo) X(geo_search)
+  X(merge_rule) X(conflict) X(link) X(migration) X(shard) X(slot_export) X(function) X(hyperloglog) X(geo) X(geo_search)
 /* clang-format on */
 #define DECLARE(name) extern const struct command_list name##_commands;
 #define ADDRESS(name) &name##_commands,
