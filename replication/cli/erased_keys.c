@@ -20,7 +20,8 @@
 
 static int cannot_ask(const struct erased_keys *x) {
   const struct buf *text = &x->reply->text;
-  return dw_fail(DW_INVALID, "cannot ask %s which keys are erased: %.*s", x->address,
+  const bool has_moved = error_reply_parse(text->data, text->len).rc == DW_WRONG_SHARD;
+  return dw_fail(has_moved ? DW_WRONG_SHARD : DW_INVALID, "cannot ask %s which keys are erased: %.*s", x->address,
                  text->len < 300 ? (int)text->len : 300, (const char *)text->data);
 }
 

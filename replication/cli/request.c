@@ -10,6 +10,8 @@
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/resp/command.h"
+#include "replication/server/resp/protocol/codec.h"
 #include "wal/base/status.h"
 
 int cli_request(const char *address, unsigned timeout_ms, const char *request, struct buf *reply) {
@@ -42,6 +44,15 @@ int cli_wrap_command(struct buf *out, size_t at, const char *name, const void *a
   const int n = snprintf(head, sizeof head, "*%zu\r\n$%zu\r\n%s\r\n$%zu\r\n", 2 + argc, strlen(name), name, bytes);
   const struct slice parts[] = {{(const uint8_t *)head, (size_t)n}, {argument, bytes}};
   return buf_splice(out, at, (size_t)((uint8_t *)end - out->data) - at, parts, 2); /* keeps the CRLF after the count */
+}
+
+int cli_parsed_command(const struct resp_parser *p, const uint8_t *bytes, struct buf *memory, struct cmd *cmd) {
+  const int rc = buf_reserve(memory, p->argc * (sizeof *cmd->argv + sizeof *cmd->argl));
+  if (rc) return rc;
+  const uint8_t **argv = (void *)memory->data;
+  *cmd = (struct cmd){p->argc, argv, (void *)(argv + p->argc)};
+  for (size_t i = 0; i < p->argc; i++) argv[i] = resp_arg_at(p, bytes, i, &cmd->argl[i]);
+  return DW_OK;
 }
 
 const char *cli_address(struct cli_call *c, const char *node) {

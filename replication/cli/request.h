@@ -9,7 +9,9 @@
 
 #define WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
+struct cmd;
 struct resp_client;
+struct resp_parser;
 
 /* These wrap call.h, have its result codes, and print nothing. A request's words are separated by spaces. The caller
  * frees `reply`, which may be NULL in cli_request. */
@@ -19,6 +21,8 @@ int cli_request_json(const char *address, unsigned timeout_ms, const char *reque
 int cli_queue(struct resp_client *, size_t argc, const void *const *argv, const size_t *argl);
 /* Puts a command's name and one argument in front of the last RESP command in `out`, which begins at `at`. */
 int cli_wrap_command(struct buf *out, size_t at, const char *name, const void *argument, size_t bytes);
+/* Describes the command that the parser has just found in `bytes`. The result uses `memory`. Errors: DW_NO_MEMORY. */
+int cli_parsed_command(const struct resp_parser *, const uint8_t *bytes, struct buf *memory, struct cmd *);
 
 /* Like cli_node, but prints the error, and the call owns the result. Use it at most once in a call. */
 const char *cli_address(struct cli_call *, const char *node);

@@ -1,4 +1,5 @@
-/* dabbawal backup: fetches a checkpoint through a node's port (DW.BACKUP), and puts it into the archive. */
+/* dabbawal backup: fetches a checkpoint through a node's port (DW.BACKUP), and puts it into the archive. It does
+ * so for each shard of a deployment. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -8,11 +9,13 @@
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/owners.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/util/error_reply.h"
 
 #define DEFAULT_MAX_REPLAY_MS 600000u
+#define SHARD_ROUNDS 4u
 #define LOOK_UP_MS 200u
 #define ANSWER_MS 60000u
 #define BEGIN_MS 43200000u /* the node reads all its data twice before it answers */
@@ -156,7 +159,76 @@ static int back_up(struct archive_cli *u, const char *address, const dw_backup_o
   return rule ? archive_cli_prune(u, &r.cluster, rule, false) : EXIT_OK;
 }
 
-static struct { const char *from, *rate, *max_replay, *keep; } flag;
+/* ---- shards ------------------------------------------------------------------------------------------ */
+
+/* `before` is the look that preceded the last round of backups, or NULL. A slot that is in two backups does no harm,
+ * because its generation says which one is newer. */
+static bool needs_backup(const struct deployed_shard *s, struct deployment *before) {
+  const struct deployed_shard *was = before ? deployment_find(before, s->entry.name) : NULL;
+  return !was || !was->map || was->entry.incarnation != s->entry.incarnation ||
+         was->map->last_gain != s->map->last_gain;
+}
+
+static bool any_needs_backup(const struct deployment *d, struct deployment *before) {
+  bool any = false;
+  for (size_t i = 0; i < d->count; i++) any |= needs_backup(&d->shards[i], before);
+  return any;
+}
+
+/* A shard that fails does not keep the others from their backups. */
+static int back_up_round(struct archive_cli *u, const struct deployment *d, struct deployment *before,
+                         const dw_backup_options *opt, const struct retention_policy *rule) {
+  int code = EXIT_OK;
+  for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++) {
+    if (interrupt_signal())
+      return cli_fail("backup", 128 + interrupt_signal(), "interrupted before shard %s", s->entry.name);
+    if (!needs_backup(s, before)) continue;
+    printf("shard %s, cluster %s%s\n", s->entry.name, archive_cli_hash(&s->entry.history.cluster_id).text,
+           before ? ", again because slots have moved" : "");
+    fflush(stdout);
+    load_progress_init(&u->progress);
+    const int result =
+        s->map ? back_up(u, s->primary, opt, rule) : cli_fail("backup", EXIT_RUNTIME, "%s", s->error.text);
+    if (result)
+      code = cli_fail("backup", result, "shard %s has failed, so the set of backups is incomplete", s->entry.name);
+  }
+  return code;
+}
+
+/* Takes ownership of the deployment. */
+static int back_up_shards(struct archive_cli *u, const char *address, struct deployment *d,
+                          const dw_backup_options *opt, const struct retention_policy *rule) {
+  struct deployment *before = NULL;
+  int code = EXIT_OK, rc = DW_OK;
+  for (unsigned round = 0; rc == DW_OK && d && any_needs_backup(d, before); round++) {
+    if (round == SHARD_ROUNDS) rc = owners_fail_moving();
+    if (rc || (code = back_up_round(u, d, before, opt, rule))) break;
+    deployment_free(before);
+    before = d;
+    rc = owners_find(address, ANSWER_MS, &d);
+  }
+  if (rc) code = cli_fail("backup", EXIT_RUNTIME, "the backups may not cover every slot: %s", dw_last_error());
+  if (code == EXIT_OK && d)
+    printf("the backups of %zu shards cover every slot, but have no common point in time\n", d->count);
+  deployment_free(before);
+  deployment_free(d);
+  return code;
+}
+
+/* ---- the command ------------------------------------------------------------------------------------- */
+
+static struct {
+  const char *from, *rate, *max_replay, *keep;
+  bool one_shard;
+} flag;
+
+static int back_up_all(struct archive_cli *u, const char *address, const dw_backup_options *opt,
+                       const struct retention_policy *rule) {
+  struct deployment *d = NULL;
+  const int rc = flag.one_shard ? DW_OK : owners_look(address, ANSWER_MS, &d);
+  if (rc) return archive_cli_fail(u, rc);
+  return d ? back_up_shards(u, address, d, opt, rule) : back_up(u, address, opt, rule);
+}
 
 static int run(struct cli_call *c) {
   struct archive_cli u;
@@ -175,7 +247,7 @@ static int run(struct cli_call *c) {
   (void)interrupt_install();
   int code = archive_cli_open_waiting(&u, "backup", c->word[0]);
   if (code == EXIT_OK) code = archive_cli_check_writer(&u);
-  if (code == EXIT_OK) code = back_up(&u, address, &opt, flag.keep ? &rule : NULL);
+  if (code == EXIT_OK) code = back_up_all(&u, address, &opt, flag.keep ? &rule : NULL);
   archive_cli_close(&u);
   free(address);
   return code;
@@ -186,8 +258,11 @@ cli_table cli_backup = {
   {"backup", NULL, "URL", 1, 1, run, CLI_ACTS | CLI_DIALS, "store a base backup of a running node in an archive",
    "Stores a base backup of a running node in the archive at URL, which is file:///DIR or s3://BUCKET/PREFIX. The "
    "backup is skipped if the archive can already restore the node with less log replay than --max-replay. If the "
-   "command is interrupted, run it again to resume. See docs/operations/backup/backups.md.",
+   "command is interrupted, run it again to resume. See docs/operations/backup/backups.md.\n"
+   "If the node is a shard, the primary of each shard is backed up, each under its own cluster id. The command fails "
+   "unless the backups cover every slot.",
    FLAGS(OPTION_OR("--from", "HOST:PORT", flag.from, "6400", "the --resp port of the node to back up [6400]"),
+         SWITCH("--one-shard", flag.one_shard, "if the node is a shard, back up only that node"),
          OPTION("--rate", "SIZE", flag.rate, "limit the backup to SIZE bytes per second"),
          OPTION("--max-replay", "TIME", flag.max_replay,
                 "skip the backup if a restore would replay the log for less than TIME; 0 always makes a backup [10m]"),

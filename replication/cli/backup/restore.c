@@ -10,6 +10,7 @@
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/owners.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
 #include "wal/base/rfc3339.h"
@@ -64,6 +65,15 @@ static void say_result(const char *dir, const struct restore_options *opt, const
          "confirm HOST:PORT`. To read it as a separate copy, run `dabbawal shard leave HOST:PORT --force` instead");
 }
 
+static void say_shard(const char *dir) {
+  struct shard_part part;
+  dw_engine *e = NULL;
+  if (cli_open_read_only(dir, &e) == DW_OK && shard_part_of_engine(e, &part) == DW_OK && part.name[0])
+    printf("this is only shard %s, with %u of the %u slots; it serves no keys until you run `dabbawal shard confirm`\n",
+           part.name, part.slot_count, SLOT_COUNT);
+  (void)dw_close(e);
+}
+
 static int restore(struct archive_cli *u, const char *dir, const struct restore_options *opt) {
   struct restore_report report;
   const int rc = restore_run(env_posix(), u->bucket, dir, opt, &report);
@@ -75,6 +85,7 @@ static int restore(struct archive_cli *u, const char *dir, const struct restore_
            archive_cli_duration(report.expected_ms + 100).text);
   else
     say_result(dir, opt, &report, took_ms);
+  if (!opt->dry_run && !opt->rejoin) say_shard(dir);
   return EXIT_OK;
 }
 
@@ -140,7 +151,8 @@ cli_table cli_restore = {
    "of a new cluster. Key expiry stays frozen until you run `dabbawal go-on`, unless you pass --go-on. See "
    "docs/operations/backup/backups.md.\n"
    "The second form restores keys into a running primary. The keys come from an archive, as of a point in time, or "
-   "from a data directory, such as that of a paused delayed follower. See docs/operations/backup/restoring-keys.md.",
+   "from a data directory, such as that of a paused delayed follower. See docs/operations/backup/restoring-keys.md.\n"
+   "Each run restores one shard of a deployment; choose it with --cluster. Keys go to the shards that own them now.",
    FLAGS(OPTION("--to-time", "TIME", flag.to_time,
                 "restore to this time, which must include a time zone: 2026-12-19T14:05:00+05:30"),
          OPTION("--to-lsn", "N", flag.to_lsn, "restore up to and including the commit with this LSN"),

@@ -112,8 +112,7 @@ static int await_the_time(struct archive_cli *u, const struct restore_options *o
   return EXIT_OK;
 }
 
-static int from_archive(struct archive_cli *u, const char *parent, struct restore_options opt,
-                        const struct keys_copy *back) {
+static int from_archive(struct archive_cli *u, const char *parent, struct restore_options opt, struct keys_copy *back) {
   struct restore_report report;
   char *dir = archive_cli_temp_dir(parent);
   if (!dir) return archive_cli_fail(u, DW_IO);
@@ -126,6 +125,7 @@ static int from_archive(struct archive_cli *u, const char *parent, struct restor
     (void)archive_cli_end_progress(u);
     if (report.open_end)
       printf("the archive ends at LSN %llu: any later commits are missing from it\n", (unsigned long long)report.lsn);
+    back->source_ms = report.time_ns / 1000000;
     code = keys_copy_run(dir, back);
   }
   if (env_remove_tree(env_posix(), dir) != DW_OK) code = cli_fail("restore", EXIT_RUNTIME, "%s", dw_last_error());

@@ -20,15 +20,17 @@ int restore_keys_run(const char *source, const struct restore_keys *, const char
 /* For restore_keys_copy.c, which copies the keys with a given prefix from a data directory into a running cluster, as
  * an ordinary client. */
 struct keys_copy {
-  const char *address; /* the primary's Redis port */
+  const char *address; /* the primary's Redis port, or that of any node of a shard */
   const char *prefix;
   unsigned first_db, last_db;
+  uint64_t source_ms; /* the time of the directory's last commit, or 0 if it is unknown */
   bool dry_run;
   bool only_missing; /* leave existing keys unchanged */
   bool delete_newer; /* delete keys that the directory does not have */
 };
 
-/* Both return an exit code and print any error. The first only checks that the address is that of a primary. */
+/* Both return an exit code and print any error. The first only checks that the address is that of a primary,
+ * or that all shards have one. */
 int keys_copy_check_primary(const struct keys_copy *);
 int keys_copy_run(const char *dir, const struct keys_copy *);
 

@@ -6,6 +6,8 @@
  * A collection is compared with DUMP and written with RESTORE. A large one is built in pieces under a temporary key and
  * then renamed. Its stored records are never copied, because their ids belong to the history of the source.
  *
+ * With shards, both passes run for each shard, and only for the slots that the source has served.
+ *
  * Only differences are written, so an interrupted run can be repeated. If the old value has expired by the cluster's
  * clock, the key is left unchanged, because that value would be gone by now anyway. */
 #include "replication/cli/backup/restore_keys.h"
@@ -24,6 +26,7 @@
 #include "replication/cli/load/load_value.h"
 #include "replication/cli/load/records/cell_text.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/owners.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/rdb/writer.h"
@@ -68,7 +71,13 @@ struct run {
   dw_engine *then;
   dw_snapshot *snapshot;
   struct erasure_filter *erasures; /* those of the source */
+  struct shard_part source;
+  const char *address, *shard;  /* of the primary that is being written to; `shard` may be NULL */
+  const struct slot_set *slots; /* those that are restored there */
+  bool undid_erasure;
   struct erased_keys primary;
+  struct deployment *shards;             /* NULL if the cluster is not a shard */
+  struct erased_keys others[MAX_SHARDS]; /* the erasures of each of the shards, apart from the one that is written to */
   struct resp_client *client;
   unsigned db;
   struct item items[GROUP_KEYS];
@@ -94,7 +103,8 @@ struct run {
 
 static int refused(const struct run *r, const struct resp_reader *reply) {
   const int shown = reply->text.len < 300 ? (int)reply->text.len : 300;
-  return dw_fail(DW_INVALID, "%s answers: %.*s", r->opt->address, shown, reply->text.data);
+  const bool has_moved = error_reply_parse(reply->text.data, reply->text.len).rc == DW_WRONG_SHARD;
+  return dw_fail(has_moved ? DW_WRONG_SHARD : DW_INVALID, "%s answers: %.*s", r->address, shown, reply->text.data);
 }
 
 /* Returns true for a refusal that concerns only this key and that a retry would meet again, as under a merge rule. Such
@@ -116,7 +126,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   struct run *r = arg;
   if (reply->has_error && !r->expects_errors) return refused(r, reply);
   if (reply->text_cut || r->heard == r->asked)
-    return dw_fail(DW_CORRUPT, "%s sent an unexpected or oversized reply", r->opt->address);
+    return dw_fail(DW_CORRUPT, "%s sent an unexpected or oversized reply", r->address);
   const size_t nth = r->heard++;
   return r->hear ? r->hear(r, nth, reply) : DW_OK;
 }
@@ -168,7 +178,7 @@ static void note(struct run *r, enum fate fate, const uint8_t *key, size_t klen)
 static int hear_time(struct run *r, size_t nth, const struct resp_reader *reply) {
   size_t n, m;
   (void)nth;
-  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "%s sent an invalid reply to TIME", r->opt->address);
+  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "%s sent an invalid reply to TIME", r->address);
   const uint8_t *s = resp_reader_element(reply, 0, &n), *us = resp_reader_element(reply, 1, &m);
   r->now_ms = number_in(s, n) * 1000 + number_in(us, m) / 1000;
   return DW_OK;
@@ -251,10 +261,28 @@ static int open_source(struct run *r, const struct item *i, struct collection *c
 }
 
 /* Once the source has deleted the keys of an erasure, its values under them are newer than the erasure. */
-static bool source_lacks(struct run *r, const struct last_erasure *last) {
+static bool source_lacks(struct run *r, const char *shard, const struct last_erasure *last) {
   dw_erasure known;
+  /* Each shard has its own id for an erasure, so only the time tells whether the source has had that of another one. */
+  const bool is_foreign = shard && r->source.name[0] && strcmp(shard, r->source.name) != 0;
+  if (is_foreign && last->recorded_ms < r->opt->source_ms) return false;
   return last->id[0] &&
          (dw_erasure_get(r->then, last->id, &known) || (known.remote && known.state == DW_ERASURE_DELETING));
+}
+
+/* A shard does not know of the erasures from before it was added, so all shards are asked. */
+static int find_erased(struct run *r, const struct slice *keys, size_t n, bool *erased) {
+  struct last_erasure last[GROUP_KEYS];
+  int rc = erased_keys_ask(&r->primary, keys, n, last);
+  for (size_t k = 0; k < n; k++) erased[k] = source_lacks(r, r->shard, &last[k]);
+  for (size_t i = 0; rc == DW_OK && r->shard && r->shards && i < r->shards->count; i++) {
+    const struct deployed_shard *s = &r->shards->shards[i];
+    if (strcmp(s->entry.name, r->shard) == 0) continue;
+    if (!r->others[i].address) r->others[i] = (struct erased_keys){.address = s->primary, .command = "restore"};
+    rc = erased_keys_ask(&r->others[i], keys, n, last);
+    for (size_t k = 0; k < n; k++) erased[k] |= source_lacks(r, s->entry.name, &last[k]);
+  }
+  return rc;
 }
 
 static int hear_piece(struct run *r, size_t nth, const struct resp_reader *reply) {
@@ -319,11 +347,11 @@ static int build_and_rename(struct run *r, struct collection *c) {
 
 /* Sets *fate unless the attempt must be repeated. */
 static int try_in_pieces(struct run *r, const struct item *i, struct collection *c, enum fate *fate) {
-  struct last_erasure last;
-  int rc = erased_keys_ask(&r->primary, &c->key, 1, &last);
+  bool erased;
+  int rc = find_erased(r, &c->key, 1, &erased);
   if (rc == DW_OK) rc = ask_time(r);
   if (rc || (rc = exchange(r, hear_time))) return rc;
-  if (source_lacks(r, &last))
+  if (erased)
     *fate = FATE_ERASED;
   else if (deadline_passed(i->expiry_ms, r->now_ms))
     *fate = FATE_EXPIRED;
@@ -332,6 +360,26 @@ static int try_in_pieces(struct run *r, const struct item *i, struct collection 
   else if (rc == DW_OK && !r->temporary.incomplete)
     *fate = r->temporary.renamed ? i->fate : FATE_DIFFERS_KEPT;
   return rc;
+}
+
+/* A shard renames a key only within its slot, and the suffix keeps the slot only if the key has a hash tag. */
+static bool can_rename(const struct run *r, struct slice key) {
+  uint8_t name[DW_MAX_KEY_BYTES + sizeof RESTORE_SUFFIX];
+  if (!r->shard) return true;
+  memcpy(name, key.data, key.n);
+  memcpy(name + key.n, RESTORE_SUFFIX, sizeof RESTORE_SUFFIX);
+  return key_slot(name, key.n + strlen(RESTORE_SUFFIX)) == key_slot(key.data, key.n);
+}
+
+static void refuse_large_key(struct run *r, struct slice key) {
+  char name[LOAD_KEY_TEXT_BYTES];
+  if (r->count[FATE_REFUSED]++) return;
+  load_key_text(name, r->db, key);
+  dw_fail(
+      DW_UNSUPPORTED,
+      "a shard cannot replace %s in one step, because it is too large and has no hash tag; use export and load for it",
+      name);
+  r->first_refusal = dw_error_keep();
 }
 
 /* Clients never see a partial collection under the key. The temporary key is the key with a suffix, so a permission for
@@ -354,16 +402,16 @@ static int put_in_pieces(struct run *r, const struct item *i) {
 /* Removes the items that the cluster has erased, or that the source's own log erases later. */
 static int drop_erased(struct run *r) {
   struct slice keys[GROUP_KEYS] = {0};
-  struct last_erasure last[GROUP_KEYS];
+  bool erased[GROUP_KEYS];
   const size_t n = r->n;
   for (size_t k = 0; k < n; k++) keys[k] = (struct slice){r->bytes.data + r->items[k].at, r->items[k].klen};
-  int rc = erased_keys_ask(&r->primary, keys, n, last);
+  int rc = find_erased(r, keys, n, erased);
   r->n = 0;
   for (size_t k = 0; rc == DW_OK && k < n; k++) {
     enum erasure_verdict verdict;
     rc = erasure_filter_snapshot_key(r->erasures, database_ns(r->db), keys[k], dw_snapshot_lsn(r->snapshot), false,
                                      &verdict);
-    if (verdict != DATA_KEPT || source_lacks(r, &last[k]))
+    if (verdict != DATA_KEPT || erased[k])
       r->count[FATE_ERASED]++;
     else
       r->items[r->n++] = r->items[k];
@@ -399,10 +447,13 @@ static int put_group(struct run *r) {
   if (rc == DW_OK) rc = exchange(r, hear_state);
   for (size_t k = 0; rc == DW_OK && k < r->n; k++) {
     const struct item i = r->items[k];
+    const struct slice key = {r->bytes.data + i.at, i.klen};
     if (r->opt->dry_run || !is_written(&i))
-      note(r, i.fate, r->bytes.data + i.at, i.klen);
-    else if (i.in_pieces)
+      note(r, i.fate, key.data, key.n);
+    else if (i.in_pieces && can_rename(r, key))
       large[large_count++] = i;
+    else if (i.in_pieces && !i.vlen)
+      refuse_large_key(r, key);
     else
       r->items[writes++] = i;
   }
@@ -449,6 +500,10 @@ static bool has_prefix(const struct run *r, const void *key, size_t klen) {
   return klen >= n && memcmp(key, r->opt->prefix, n) == 0;
 }
 
+static bool is_in_slots(const struct run *r, const void *key, size_t klen) {
+  return slot_set_has(r->slots, key_slot(key, klen));
+}
+
 static int copy_source_keys(struct run *r) {
   dw_iter *it;
   int rc = engine_snapshot_iter(r->snapshot, database_ns(r->db), NULL, false, &it);
@@ -457,7 +512,8 @@ static int copy_source_keys(struct run *r) {
     size_t klen;
     const char *key = dw_iter_key(it, &klen);
     if (!has_prefix(r, key, klen)) break;
-    if (erasure_owner_length(key, klen) == klen) rc = take_item(r, it); /* not the remains of an earlier restore */
+    const bool is_temporary = erasure_owner_length(key, klen) != klen; /* an earlier restore has left it */
+    if (!is_temporary && is_in_slots(r, key, klen)) rc = take_item(r, it);
   }
   if (rc == DW_OK) rc = dw_iter_status(it);
   dw_iter_destroy(it);
@@ -477,12 +533,12 @@ static int hear_scan(struct run *r, size_t nth, const struct resp_reader *reply)
   const uint8_t *cursor = resp_reader_elements(reply) ? resp_reader_element(reply, 0, &n) : NULL;
   (void)nth;
   if (!cursor || n >= sizeof r->cursor)
-    return dw_fail(DW_CORRUPT, "%s sent a reply to SCAN that has no valid cursor", r->opt->address);
+    return dw_fail(DW_CORRUPT, "%s sent a reply to SCAN that has no valid cursor", r->address);
   snprintf(r->cursor, sizeof r->cursor, "%.*s", (int)n, cursor);
   for (size_t k = 1; k < resp_reader_elements(reply); k++) {
     const uint8_t *key = resp_reader_element(reply, k, &n);
     struct value_head head;
-    int rc = has_prefix(r, key, n)
+    int rc = has_prefix(r, key, n) && is_in_slots(r, key, n)
                  ? engine_snapshot_look(r->snapshot, database_ns(r->db), key, n, &head, see_nothing, NULL)
                  : DW_OK;
     if (rc == DW_NOT_FOUND && r->opt->delete_newer && !r->opt->dry_run) {
@@ -545,18 +601,60 @@ static int scan_cluster_keys(struct run *r) {
 
 /* ---- the whole run ---- */
 
-static int run_databases(struct run *r) {
-  int rc = erasure_filter_create(r->then, &r->erasures);
-  if (rc == DW_OK) rc = dw_snapshot_create(r->then, NULL, &r->snapshot);
-  if (rc == DW_OK) rc = resp_client_open_bulk(r->opt->address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
-  for (r->db = r->opt->first_db; rc == DW_OK && r->db <= r->opt->last_db; r->db++) {
+static int refuse_other_databases(struct run *r) {
+  int rc = DW_OK;
+  for (unsigned db = r->opt->first_db ? r->opt->first_db : 1; rc == DW_OK && db <= r->opt->last_db; db++) {
+    dw_iter *it;
+    size_t klen = 0;
+    if ((rc = engine_snapshot_iter(r->snapshot, database_ns(db), NULL, false, &it))) break;
+    dw_iter_seek(it, r->opt->prefix, strlen(r->opt->prefix));
+    const char *key = dw_iter_valid(it) ? dw_iter_key(it, &klen) : NULL;
+    rc = key && has_prefix(r, key, klen)
+             ? dw_fail(
+                   DW_UNSUPPORTED,
+                   "the backup has such keys in database %u, but a sharded deployment has only database 0; use --db 0",
+                   db)
+             : dw_iter_status(it);
+    dw_iter_destroy(it);
+  }
+  return rc;
+}
+
+static int run_databases(void *arg, const char *address, const char *shard, const struct slot_set *slots) {
+  struct run *r = arg;
+  const unsigned last_db = shard ? 0 : r->opt->last_db;
+  r->address = address, r->shard = shard, r->slots = slots;
+  r->primary = (struct erased_keys){.address = address, .command = "restore"};
+  r->n = r->bytes.len = r->out.len = r->asked = r->heard = 0;
+  int rc = shard ? refuse_other_databases(r) : DW_OK;
+  if (rc == DW_OK && shard) rc = owners_find(address, TIMEOUT_MS, &r->shards);
+  if (rc == DW_OK && shard) printf("restoring %u slots into shard %s\n", slot_set_count(slots), shard);
+  if (rc == DW_OK) rc = resp_client_open_bulk(address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
+  for (r->db = r->opt->first_db; rc == DW_OK && r->db <= last_db; r->db++) {
     char db[12];
     rc = ask_about(r, "SELECT", db, (size_t)snprintf(db, sizeof db, "%u", r->db));
     if (rc == DW_OK) rc = exchange(r, NULL);
     if (rc == DW_OK) rc = copy_source_keys(r);
     if (rc == DW_OK) rc = scan_cluster_keys(r);
   }
+  resp_client_close(r->client);
+  r->client = NULL;
+  r->undid_erasure |= !erased_keys_close(&r->primary);
+  for (size_t i = 0; r->shards && i < r->shards->count; i++) (void)erased_keys_close(&r->others[i]);
+  memset(r->others, 0, sizeof r->others);
+  deployment_free(r->shards);
+  r->shards = NULL;
   return rc;
+}
+
+static int run_owners(struct run *r) {
+  int rc = shard_part_of_engine(r->then, &r->source);
+  if (rc == DW_OK && r->source.name[0])
+    printf("the backup has only shard %s, with %u of the %u slots; the keys of other slots are left alone\n",
+           r->source.name, r->source.slot_count, SLOT_COUNT);
+  if (rc == DW_OK) rc = erasure_filter_create(r->then, &r->erasures);
+  if (rc == DW_OK) rc = dw_snapshot_create(r->then, NULL, &r->snapshot);
+  return rc ? rc : owners_visit(r->opt->address, TIMEOUT_MS, &r->source.slots, run_databases, r);
 }
 
 /* Returns false if no key matched. */
@@ -586,8 +684,11 @@ static bool say_counts(const struct run *r) {
 
 int keys_copy_check_primary(const struct keys_copy *opt) {
   struct buf role = {0};
-  const int rc = cli_request(opt->address, TIMEOUT_MS, "ROLE", &role);
-  const bool primary = rc == DW_OK && role.len >= 6 && memcmp(role.data, "master", 6) == 0;
+  struct deployment *shards;
+  int rc = owners_find(opt->address, TIMEOUT_MS, &shards);
+  if (rc == DW_OK && !shards) rc = cli_request(opt->address, TIMEOUT_MS, "ROLE", &role);
+  const bool primary = shards || (rc == DW_OK && role.len >= 6 && memcmp(role.data, "master", 6) == 0);
+  deployment_free(shards);
   buf_free(&role);
   if (rc) return cli_fail("restore", EXIT_RUNTIME, "%s; nothing was changed", dw_last_error());
   if (primary) return EXIT_OK;
@@ -604,11 +705,10 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
     return code;
   }
   r->opt = opt;
-  r->primary = (struct erased_keys){.address = opt->address, .command = "restore"};
   printf("reading the keys as of LSN %llu, except those that had expired by %s\n", (ull)engine_read_point(r->then).lsn,
          rfc3339_format(dw_now_ms(r->then) * 1000000).text);
   int code = EXIT_OK;
-  if (run_databases(r) != DW_OK)
+  if (run_owners(r) != DW_OK)
     code =
         cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
                  "%s. The restore of the keys is incomplete; run the same command again to finish it", dw_last_error());
@@ -620,8 +720,7 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
   if (!say_counts(r) && code == EXIT_OK)
     code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
                     opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");
-  resp_client_close(r->client);
-  if (!erased_keys_close(&r->primary) && code == EXIT_OK) code = EXIT_RUNTIME;
+  if (r->undid_erasure && code == EXIT_OK) code = EXIT_RUNTIME;
   erasure_filter_destroy(r->erasures);
   dw_snapshot_destroy(r->snapshot);
   (void)dw_close(r->then);

@@ -7,6 +7,7 @@
 
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/owners.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
@@ -80,6 +81,17 @@ static void check(struct drill_run *run) {
     drill_lines_add(&run->notes, "--switchover rehearses a planned change of primary instead, which loses no write");
 }
 
+static int choose_key_tag(struct drill_run *run) {
+  struct shard_part part;
+  const int rc = shard_part_of_node(run->cluster.node[0].address, &part);
+  if (rc || !part.name[0]) return rc;
+  if (!part.slot_count) return dw_fail(DW_INVALID, "shard %s has no slots, so it can take no probe writes", part.name);
+  unsigned number = 0;
+  do snprintf(run->key_tag, sizeof run->key_tag, "{%u}", number++);
+  while (!slot_set_has(&part.slots, key_slot(run->key_tag, strlen(run->key_tag))));
+  return DW_OK;
+}
+
 static int begin(struct drill_run *run, const char *node) {
   struct env *env = env_posix();
   unsigned long long id = 0;
@@ -87,6 +99,7 @@ static int begin(struct drill_run *run, const char *node) {
   snprintf(run->id, sizeof run->id, "%016llx", id);
   run->began_wall_ms = env->ops->wall_ns(env) / 1000000;
   if (rc == DW_OK) rc = drill_cluster_find(&run->cluster, node, &run->successor);
+  if (rc == DW_OK) rc = choose_key_tag(run);
   run->began_ms = monotonic_ms();
   return rc;
 }

@@ -14,6 +14,7 @@
 
 #define DRILL_NODES (DW_MAX_MEMBERS + 1)
 #define DRILL_CALL_MS 5000u /* the time limit for one request to a node */
+#define DRILL_TAG_BYTES 16u
 #define DRILL_LINES 24u
 #define DRILL_LINE_BYTES 600u
 
@@ -58,6 +59,7 @@ struct drill_run {
   uint64_t max_rto_ms, max_rpo_ms, hold_ms, deadline_ms, timeout_ms;
 
   char id[DRILL_ID_BYTES];
+  char key_tag[DRILL_TAG_BYTES]; /* a hash tag that puts the probes into a slot of this shard, or "" */
   uint64_t began_ms, began_wall_ms;
   struct drill_cluster cluster;
   const struct drill_node *successor; /* of a switchover */

@@ -14,9 +14,10 @@
 #define READ_BATCH 256u
 
 /* Queues SET or GET for a probe. The value is the drill's id. */
-static int queue(struct resp_client *client, const char *id, uint64_t number, bool set) {
-  char key[sizeof DRILL_KEYS + DRILL_ID_BYTES + 20];
-  const int n = snprintf(key, sizeof key, DRILL_KEYS "%llu", id, (unsigned long long)number);
+static int queue(struct resp_client *client, const struct drill_run *run, uint64_t number, bool set) {
+  const char *id = run->id;
+  char key[sizeof DRILL_KEYS + DRILL_ID_BYTES + DRILL_TAG_BYTES + 20];
+  const int n = snprintf(key, sizeof key, DRILL_KEYS "%s%llu", id, run->key_tag, (unsigned long long)number);
   return cli_queue(client, set ? 4 : 2, (const void *[]){set ? "SET" : "GET", key, id, "NX"},
                    (size_t[]){3, (size_t)n, strlen(id), 2});
 }
@@ -62,7 +63,7 @@ static bool write_probe(struct writer *w, size_t node) {
                : resp_client_open(p->run->cluster.node[node].address, DRILL_CALL_MS, REPLY_BYTES, take_ack, w, client);
   struct drill_probe probe = {.number = ++w->number, .sent_ms = monotonic_ms(), .node = node};
   w->answered = false;
-  if (rc == DW_OK) rc = queue(*client, p->run->id, probe.number, true);
+  if (rc == DW_OK) rc = queue(*client, p->run, probe.number, true);
   if (rc == DW_OK) rc = await_ack(w, node, probe.sent_ms + DRILL_CALL_MS);
   probe.acked_ms = monotonic_ms();
   pthread_mutex_lock(&p->mu);
@@ -137,7 +138,7 @@ int drill_probes_read_back(struct drill_probes *p, const struct drill_node *node
   int rc = resp_client_open(node->address, DRILL_CALL_MS, REPLY_BYTES, take_value, &k, &client);
   while (rc == DW_OK && k.answered < count) {
     const bool more = k.asked < count && k.asked - k.answered < READ_BATCH;
-    rc = more ? queue(client, k.id, k.probe[k.asked++].number, false) : resp_client_pump(client);
+    rc = more ? queue(client, p->run, k.probe[k.asked++].number, false) : resp_client_pump(client);
   }
   resp_client_close(client);
   return rc;

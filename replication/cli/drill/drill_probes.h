@@ -12,7 +12,7 @@
 #define DRILL_PROBE_MS 20u /* the pause between two probes */
 
 struct drill_probes {
-  const struct drill_run *run;    /* the thread reads only its id and the nodes' addresses */
+  const struct drill_run *run;    /* the thread reads only its id, its key tag and the nodes' addresses */
   atomic_bool avoid[DRILL_NODES]; /* the node is isolated, so a client would not reach it */
   atomic_bool stop;
   pthread_t thread;

@@ -92,7 +92,7 @@ static bool await_first_probe(struct steps *s) {
     memcpy(error, p->error, sizeof error);
     pthread_mutex_unlock(&p->mu);
   }
-  if (!error[0] && drill_node_send(&s->cluster->node[0], "GET " DRILL_KEYS "0", s->run->id) != DW_OK)
+  if (!error[0] && drill_node_send(&s->cluster->node[0], "GET " DRILL_KEYS "%s0", s->run->id, s->run->key_tag) != DW_OK)
     dw_error_copy(error, sizeof error);
   if (error[0]) drill_lines_add(&s->run->reasons, "cannot write and read the keys dabbawal:drill:*: %s", error);
   return !error[0] && !interrupted(s);

@@ -202,17 +202,31 @@ static int summarize(const struct diff *d) {
             (ull)d->expired);
   if (!equal && (d->side[A].changed || d->side[B].changed))
     fputs("The data was written to during the comparison, so some of these differences may be temporary.\n", stderr);
+  for (int i = A; i <= B; i++) {
+    const struct diff_source *s = &d->side[i];
+    if (s->part.name[0])
+      fprintf(stderr, "%c is only shard %s, with %u of the %u slots.\n", 'A' + i, s->part.name, s->part.slot_count,
+              SLOT_COUNT);
+    if (s->owners)
+      fprintf(stderr, "%c has %zu shards, which have no common point in time.\n", 'A' + i, s->owners->count);
+  }
   return equal ? DIFF_EQUAL : DIFF_DIFFERENT;
 }
 
 static struct {
   const char *prefix, *timeout;
-  bool strong;
+  bool strong, one_shard;
 } flag;
 
-static int compare_nodes(struct diff *d, const char *const sides[2], unsigned timeout_ms) {
-  int rc = diff_source_open(&d->side[A], sides[A], flag.strong, timeout_ms);
-  if (rc == DW_OK) rc = diff_source_open(&d->side[B], sides[B], flag.strong, timeout_ms);
+static bool are_same_shards(const struct deployment *a, const struct deployment *b) {
+  return a && b && hash128_eq(&a->shards[0].entry.history.cluster_id, &b->shards[0].entry.history.cluster_id);
+}
+
+static int compare_nodes(struct diff *d, const char *const sides[2], struct diff_options options) {
+  int rc = diff_source_open(&d->side[A], sides[A], options);
+  if (rc == DW_OK) rc = diff_source_open(&d->side[B], sides[B], options);
+  if (rc == DW_OK && are_same_shards(d->side[A].owners, d->side[B].owners))
+    rc = dw_fail(DW_INVALID, "A and B stand for the same shards; to compare these two nodes, use --one-shard");
   return rc ? rc : compare_databases(d, flag.prefix);
 }
 
@@ -222,11 +236,12 @@ static int run(struct cli_call *c) {
     return cli_fail("diff", DIFF_FAILED, "--timeout: '%.200s' is not a valid time limit, such as 30s or 10m",
                     flag.timeout);
   cli_doubt("diff", "--timeout", flag.timeout, DEFAULT_TIMEOUT_MS);
+  const struct diff_options options = {flag.strong, flag.one_shard, (unsigned)timeout_ms};
   struct diff d = {0};
   load_progress_init(&d.progress);
   int rc = redis_diff_applies(c->word[A]) || redis_diff_applies(c->word[B])
-               ? redis_diff(c->word, flag.prefix, flag.strong, (unsigned)timeout_ms, report_key, &d)
-               : compare_nodes(&d, c->word, (unsigned)timeout_ms);
+               ? redis_diff(c->word, flag.prefix, options, d.side, report_key, &d)
+               : compare_nodes(&d, c->word, options);
   fflush(stdout);
   if (rc == DW_OK) rc = check_output();
   load_progress_clear(&d.progress);
@@ -245,9 +260,11 @@ cli_table cli_diff = {
    "that changes during the comparison may be listed.\n"
    "A or B can also be a Redis or Valkey server, as redis://HOST:PORT. Both sides must then be running, and send all "
    "their values.\n"
+   "A node of a shard stands for all shards of its deployment. Each key is compared once, also while slots move.\n"
    "The exit code is 0 if the data is equal, 1 if it differs, and 2 after an error. See docs/guides/export-import.md.",
    FLAGS(OPTION_OR("--prefix", "PREFIX", flag.prefix, "", "only compare the keys that begin with this"),
          SWITCH("--strong", flag.strong, "make a follower catch up with its primary before it answers"),
+         SWITCH("--one-shard", flag.one_shard, "let a node of a shard stand only for the keys that it serves"),
          OPTION("--timeout", "TIME", flag.timeout, "give up if a node sends no reply for this long [10m]"),
          REDIS_FLAGS)},
   {0}};

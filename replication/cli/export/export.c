@@ -1,4 +1,5 @@
-/* `dabbawal export NODE|DIR`. It reads the snapshot of a change feed, from a node or from a read-only engine. */
+/* `dabbawal export NODE|DIR`. It reads the snapshot of a change feed, from a node or from a read-only engine. The
+ * snapshots of shards are opened together, and read one after the other. */
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
@@ -20,6 +21,7 @@
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_progress.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/owners.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
@@ -115,9 +117,11 @@ static void export_output_close(struct export_output *o) {
 /* ---- the command --------------------------------------------------------------------------------- */
 
 struct export {
-  bool strong;
-  bool unchecked;             /* damage may hide an erasure */
-  struct feed_client *client; /* NULL: the source is a directory */
+  bool strong, one_shard;
+  bool unchecked; /* damage may hide an erasure */
+  struct feed_client *clients[MAX_SHARDS];
+  size_t client_count, current; /* the count is 0 if the source is a directory */
+  struct shard_part part;       /* has a name if only that shard is exported */
   dw_engine *engine;
   dw_feed *feed;
   struct export_writer writer;
@@ -126,13 +130,54 @@ struct export {
   dw_lsn lsn;
 };
 
+static void close_clients(struct export *x) {
+  while (x->client_count) feed_client_close(x->clients[--x->client_count]);
+}
+
+/* The libraries of functions come from the first node. */
+static int open_node(struct export *x, const char *address, const dw_feed_options *options) {
+  struct feed_client *client = NULL;
+  int rc = feed_client_open(address, NULL, &client);
+  if (rc) return rc;
+  x->clients[x->client_count++] = client;
+  if (x->client_count == 1 && !options->prefix.size) {
+    buf_free(&x->writer.libraries);
+    rc = export_libraries(client, NULL, x->strong, &x->writer);
+  }
+  return rc ? rc : feed_client_open_feed(client, options, FEED_PATIENCE_MS);
+}
+
+/* A snapshot shows the slots that its shard has at that moment. So the snapshots cover each slot once if no slot moves
+ * while they are opened. */
+static int open_shards(struct export *x, const char *address, struct deployment **d, const dw_feed_options *options) {
+  int rc = DW_OK;
+  bool moved = true;
+  for (unsigned attempt = 0; rc == DW_OK && moved; attempt++) {
+    if (attempt == OWNERS_ATTEMPTS) return owners_fail_moving();
+    close_clients(x);
+    for (size_t i = 0; rc == DW_OK && i < (*d)->count; i++) rc = open_node(x, (*d)->shards[i].primary, options);
+    if (rc == DW_OK) rc = owners_refresh(address, FEED_PATIENCE_MS, d, &moved);
+  }
+  x->writer.shards = x->client_count;
+  return rc;
+}
+
+static int open_nodes(struct export *x, const char *address, const dw_feed_options *options) {
+  struct deployment *d = NULL;
+  int rc = x->one_shard ? shard_part_of_node(address, &x->part) : owners_find(address, FEED_PATIENCE_MS, &d);
+  if (rc == DW_OK) rc = d ? open_shards(x, address, &d, options) : open_node(x, address, options);
+  deployment_free(d);
+  return rc;
+}
+
 /* `address` is NULL for a directory. */
 static int open_source(struct export *x, const char *dir, const char *address, const char *prefix) {
   dw_feed_options options = {.flags = DW_FEED_SNAPSHOT_ONLY, .prefix = {prefix, strlen(prefix)}};
   if (address && x->strong) options.read.consistency = DW_STRONG;
-  int rc = address ? feed_client_open(address, NULL, &x->client) : cli_open_read_only(dir, &x->engine);
-  if (rc == DW_OK && !*prefix) rc = export_libraries(x->client, x->engine, x->strong, &x->writer);
-  if (rc == DW_OK && address) return feed_client_open_feed(x->client, &options, FEED_PATIENCE_MS);
+  if (address) return open_nodes(x, address, &options);
+  int rc = cli_open_read_only(dir, &x->engine);
+  if (rc == DW_OK) rc = shard_part_of_engine(x->engine, &x->part);
+  if (rc == DW_OK && !*prefix) rc = export_libraries(NULL, x->engine, x->strong, &x->writer);
   if (rc || (rc = dw_feed_open(x->engine, &options, &x->feed)) != DW_CORRUPT) return rc;
   /* A damaged directory may be the last copy of the data. */
   cli_wrong("export", "warning: %s", dw_last_error());
@@ -151,8 +196,11 @@ static int flush(struct export *x) {
 static int copy_change(struct export *x) {
   const dw_change *change;
   if (interrupt_signal()) return dw_fail(DW_CLOSED, "interrupted by a signal");
-  int rc = x->client ? feed_client_next(x->client, WAIT_MS, &change) : dw_feed_next(x->feed, WAIT_MS, &change);
+  int rc = x->client_count ? feed_client_next(x->clients[x->current], WAIT_MS, &change)
+                           : dw_feed_next(x->feed, WAIT_MS, &change);
   if (rc) return rc == DW_TIMEOUT ? DW_OK : rc;
+  if (change->kind == DW_CHANGE_SNAPSHOT_BEGIN && x->current) return DW_OK;
+  if (change->kind == DW_CHANGE_SNAPSHOT_END && ++x->current < x->client_count) return DW_OK;
   x->lsn = change->lsn;
   rc = export_write(&x->writer, change);
   return rc || (x->writer.out.len < WRITE_BYTES && !x->writer.ended) ? rc : flush(x);
@@ -168,8 +216,16 @@ static int report_failure(struct export *x) {
 }
 
 static int report_success(const struct export *x) {
-  fprintf(stderr, "exported %llu keys (%llu records, %s) as of LSN %llu\n", (ull)x->writer.keys, (ull)x->writer.records,
-          words_bytes((double)x->output.bytes).text, (ull)x->lsn);
+  fprintf(stderr, "exported %llu keys (%llu records, %s) ", (ull)x->writer.keys, (ull)x->writer.records,
+          words_bytes((double)x->output.bytes).text);
+  if (x->writer.shards)
+    fprintf(stderr, "from %zu shards; each has its own snapshot, so there is no common point in time\n",
+            x->writer.shards);
+  else
+    fprintf(stderr, "as of LSN %llu\n", (ull)x->lsn);
+  if (x->part.name[0])
+    fprintf(stderr, "the export has only shard %s, with %u of the %u slots\n", x->part.name, x->part.slot_count,
+            SLOT_COUNT);
   if (x->writer.doubtful_pending)
     cli_wrong("export",
               "warning: up to %llu pending entries refer to deleted stream entries, and RESP cannot restore "
@@ -197,7 +253,7 @@ static int run(struct export *x, const char *source, const char *address, const 
   const int code = rc ? report_failure(x) : report_success(x);
   export_output_close(&x->output);
   export_writer_free(&x->writer);
-  feed_client_close(x->client);
+  close_clients(x);
   dw_feed_close(x->feed);
   (void)dw_close(x->engine);
   return code;
@@ -218,11 +274,12 @@ static const struct export_format *default_format(const char *path) {
 
 static struct {
   const char *prefix, *format, *output;
-  bool strong, escape_formulas;
+  bool strong, escape_formulas, one_shard;
 } flag;
 
 static int run_export(struct cli_call *c) {
-  struct export x = {.strong = flag.strong, .writer.escape_formulas = flag.escape_formulas};
+  struct export x = {
+      .strong = flag.strong, .one_shard = flag.one_shard, .writer.escape_formulas = flag.escape_formulas};
   const char *source = c->word[0], *path = flag.output && strcmp(flag.output, "-") != 0 ? flag.output : NULL;
   struct stat st;
   x.writer.format = flag.format ? find_format(flag.format) : default_format(path);
@@ -243,13 +300,15 @@ cli_table cli_export = {
    "Writes one snapshot of all databases, with types and expiry times, to standard output. NODE is the --resp port of "
    "any node. DIR is a data directory, which may be in use and is not modified. `dabbawal load` reads all three "
    "formats, and `redis-cli --pipe` reads resp. If the export is cut short, the exit code is 1 and the output lacks "
-   "its end marker. See docs/guides/export-import.md.",
+   "its end marker. See docs/guides/export-import.md.\n"
+   "If NODE is a shard, the export has each key of all shards once, but no common point in time.",
    FLAGS(OPTION("--format", "jsonl|csv|resp", flag.format,
                 "output format; by default the extension of --output, or else jsonl"),
          OPTION_OR("--prefix", "PREFIX", flag.prefix, "", "only export the keys that begin with this"),
          OPTION("--output", "FILE", flag.output,
                 "write to this file, which is created or replaced only if the export succeeds"),
          SWITCH("--strong", flag.strong, "make a follower catch up with its primary first"),
+         SWITCH("--one-shard", flag.one_shard, "if NODE is a shard, export only the keys that NODE serves"),
          SWITCH("--escape-formulas", flag.escape_formulas,
                 "with csv, keep spreadsheets from running cells as formulas"))},
   {0}};

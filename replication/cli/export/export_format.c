@@ -74,8 +74,9 @@ void export_writer_free(struct export_writer *w) {
 
 static int begin_jsonl(struct export_writer *w, const dw_change *c) {
   struct line l = {&w->out, DW_OK};
-  line_text(&l, "{\"dabbawal\":\"export\",\"version\":1,\"lsn\":");
-  line_text(&l, record_unsigned(c->lsn).text);
+  line_text(&l, "{\"dabbawal\":\"export\",\"version\":1,");
+  line_text(&l, w->shards ? "\"shards\":" : "\"lsn\":");
+  line_text(&l, record_unsigned(w->shards ? w->shards : c->lsn).text);
   line_text(&l, "}\n");
   return l.rc;
 }
@@ -90,9 +91,12 @@ static int end_jsonl(struct export_writer *w, const dw_change *c) {
   char position[DW_POSITION_BYTES];
   line_text(&l, "{\"dabbawal\":\"end\",\"records\":");
   line_text(&l, record_unsigned(w->records).text);
-  line_text(&l, ",\"position\":\"");
-  line_text(&l, dw_position_format(c->position, position));
-  line_text(&l, "\"}\n");
+  if (!w->shards) {
+    line_text(&l, ",\"position\":\"");
+    line_text(&l, dw_position_format(c->position, position));
+    line_text(&l, "\"");
+  }
+  line_text(&l, "}\n");
   return l.rc;
 }
 

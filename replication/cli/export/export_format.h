@@ -5,10 +5,11 @@
 #include "dabbawal_feed.h"
 #include "replication/cli/load/load_value.h"
 
-/* Zero-initialize the struct, set the first three fields, and do not move it. */
+/* Zero-initialize the struct, set the first four fields, and do not move it. */
 struct export_writer {
   const struct export_format *format;
   bool escape_formulas; /* CSV only */
+  size_t shards;        /* if not 0, the changes join that many snapshots, and have no common position */
   struct buf libraries; /* RESP only: empty, or a payload of FUNCTION DUMP; export_writer_free frees it */
 
   struct buf out; /* whole lines or commands; the caller removes what it has written */

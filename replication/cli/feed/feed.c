@@ -11,6 +11,7 @@
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/redis/redis_output.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/util/values.h"
 #include "wal/base/minmax.h"
@@ -165,8 +166,30 @@ static void warn_of_notice(const struct session *s, const dw_change *change) {
               s->consumer, lsn);
 }
 
+/* Giving up early helps only if there is another node. */
+static unsigned patience_ms(const struct session *s, unsigned ms) {
+  return s->nodes.count > 1 ? ms : FEED_PATIENCE_MS;
+}
+
+static int refuse_shard(struct session *s) {
+  return fatal(s, dw_fail(DW_UNSUPPORTED,
+                          "%s is a shard, and its feed lacks the keys of other shards, so it cannot keep Redis "
+                          "up to date; copy the data with dabbawal export --format resp",
+                          s->nodes.at[s->node]));
+}
+
+static int check_shard(struct session *s, struct feed_client *client) {
+  const int rc = feed_client_call(client, WORDS("DW.SHARD", "MAP"), patience_ms(s, HUNG_MS), NULL);
+  if (rc || feed_client_reply(client)->kind != '$') return rc == DW_UNSUPPORTED ? DW_OK : rc;
+  if (s->redis) return refuse_shard(s);
+  cli_wrong("feed", "warning: %s is a shard, and the feed has only its changes; read a feed of each shard",
+            s->nodes.at[s->node]);
+  return DW_OK;
+}
+
 static int take_change(struct session *s, const dw_change *change) {
   warn_of_notice(s, change);
+  if (s->redis && change->operation && strcmp(change->operation, "slot_out") == 0) return refuse_shard(s);
   if (s->redis) return fatal(s, redis_output_add(s->redis, change));
   if (change->kind == DW_CHANGE_SNAPSHOT_BEGIN) s->has_earlier_run = false;
   const int rc = fatal(s, change_json(&s->lines, change));
@@ -174,11 +197,6 @@ static int take_change(struct session *s, const dw_change *change) {
   s->position = *change->position;
   s->has_position = s->unacknowledged = s->advanced = true;
   return DW_OK;
-}
-
-/* Giving up early helps only if there is another node. */
-static unsigned patience_ms(const struct session *s, unsigned ms) {
-  return s->nodes.count > 1 ? ms : FEED_PATIENCE_MS;
 }
 
 /* Returns DW_OK if the command is done. Everything that was read has been written when this returns. */
@@ -225,11 +243,10 @@ static int check_earlier_run(struct session *s, const struct feed_client *client
 static int read_node(struct session *s) {
   struct feed_client *client = NULL;
   s->advanced = false;
-  int rc =
-      s->redis
-          ? after_redis(s, redis_output_connect(s->redis, s->nodes.at[s->node], s->options.flags & DW_FEED_SNAPSHOT))
-          : DW_OK;
-  if (rc == DW_OK) rc = feed_client_open(s->nodes.at[s->node], NULL, &client);
+  int rc = feed_client_open(s->nodes.at[s->node], NULL, &client);
+  if (rc == DW_OK && (!s->opened || s->redis)) rc = check_shard(s, client);
+  if (rc == DW_OK && s->redis)
+    rc = after_redis(s, redis_output_connect(s->redis, s->nodes.at[s->node], s->options.flags & DW_FEED_SNAPSHOT));
   if (rc == DW_OK) rc = open_feed(s, client);
   if (rc == DW_OK) {
     s->opened = true;

@@ -11,6 +11,7 @@
 #include "engine/collections/encoding.h"
 #include "replication/cli/load/load_parse.h"
 #include "replication/cli/load/load_ttl.h"
+#include "replication/cli/request.h"
 #include "wal/base/status.h"
 #include "wal/format.h"
 
@@ -120,16 +121,6 @@ static int feed_dump(struct load_parser *p, size_t *used) {
 
 /* ---- commands ------------------------------------------------------------------------------------ */
 
-static int parsed_command(struct load_parser *p, const uint8_t *bytes, struct cmd *cmd) {
-  const size_t argc = p->resp.argc;
-  const int rc = buf_reserve(&p->arguments, argc * (sizeof *cmd->argv + sizeof *cmd->argl));
-  if (rc) return rc;
-  const uint8_t **argv = (void *)p->arguments.data;
-  *cmd = (struct cmd){argc, argv, (void *)(argv + argc)};
-  for (size_t i = 0; i < argc; i++) argv[i] = resp_arg_at(&p->resp, bytes, i, &cmd->argl[i]);
-  return DW_OK;
-}
-
 /* Of an unknown command in an append-only file, the first argument is taken to be the key. */
 static struct key_range keys_of(const struct load_parser *p, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
@@ -182,7 +173,7 @@ static int check_export_marker(struct load_parser *p, const struct cmd *cmd) {
 static int command(struct load_parser *p, const uint8_t *bytes, size_t n) {
   struct cmd cmd;
   long long number;
-  int rc = parsed_command(p, bytes, &cmd);
+  int rc = cli_parsed_command(&p->resp, bytes, &p->arguments, &cmd);
   if (rc || (rc = check_export_marker(p, &cmd))) return rc;
   const bool timestamp = n > 4 && memcmp(bytes, "#TS:", 4) == 0, selects = cmd_is(&cmd, 0, "SELECT");
   if (!p->commands && (timestamp || (selects && bytes[0] == '*'))) p->aof = true;

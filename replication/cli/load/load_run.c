@@ -31,6 +31,7 @@
 #include "replication/cli/migrate/live_load.h"
 #include "replication/cli/redis/redis_server.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/routing.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/util/error_reply.h"
@@ -67,7 +68,7 @@ struct load {
   uint64_t input_bytes;               /* size of the file, 0: unknown */
   bool whole;                         /* all of it was read */
   struct resp_client *client;
-  bool connected;
+  bool connected, is_sharded;
   struct buf command, key;
   struct sent {
     uint64_t line;    /* where it began */
@@ -202,7 +203,8 @@ static int send_command(struct load *l, uint64_t line, const void *bytes, size_t
   l->ring[l->sent++ % l->window] = (struct sent){line, l->parser.covered, n, l->parser.keys.len};
   l->flight_bytes += n;
   rc = resp_client_queue(l->client, bytes, n);
-  if (rc == DW_OK && resp_client_queued(l->client) >= FLUSH_BYTES) rc = resp_client_pump(l->client);
+  /* With shards, sending also waits for the replies, so it is worth filling the window first. */
+  if (rc == DW_OK && !l->is_sharded && resp_client_queued(l->client) >= FLUSH_BYTES) rc = resp_client_pump(l->client);
   return rc;
 }
 
@@ -240,6 +242,9 @@ static int send_first_select(struct load *l, uint64_t line, const uint8_t *bytes
 
 static int on_command(void *arg, uint64_t line, const uint8_t *bytes, size_t n) {
   struct load *l = arg;
+  if (l->parser.database && l->is_sharded)
+    return dw_fail(DW_UNSUPPORTED, "the input uses database %u, but a sharded deployment has only database 0",
+                   l->parser.database);
   return l->parser.database && !l->has_databases ? send_first_select(l, line, bytes, n)
                                                  : send_command(l, line, bytes, n);
 }
@@ -379,6 +384,7 @@ static int run(struct load *l, const char *address) {
   l->ring = calloc(l->window, sizeof *l->ring);
   int rc = l->ring ? DW_OK : dw_fail_nomem(l->window * sizeof *l->ring);
   if (rc == DW_OK) rc = resp_client_open_bulk(address, (unsigned)l->timeout_ms, 300, on_reply, l, &l->client);
+  if (rc == DW_OK) rc = routing_attach(l->client, address, (unsigned)l->timeout_ms, &l->is_sharded);
   l->connected = rc == DW_OK;
   if (rc == DW_OK && l->mode) rc = send_mode(l);
   l->progress.started_ns = monotonic_ns();
@@ -505,6 +511,7 @@ cli_table cli_load = {
    "import records from a file or from Redis data",
    "Imports records through the --resp port of a primary. Malformed and rejected records are reported, counted and "
    "skipped; if there were any, the exit code is 1. Ctrl-C stops the import and reports its progress.\n"
+   "If HOST:PORT is any node of a sharded deployment, each key goes to its shard, also while slots move.\n"
    "The csv format is a table, and the jsonl format has one JSON object on each line. Each row becomes one key: choose "
    "the columns with --key and --value, or store the whole row with --hash. The delimiter and the header are detected; "
    "an ambiguous file causes an error that names the option to use.\n"

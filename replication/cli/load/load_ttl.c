@@ -10,8 +10,10 @@
 #include "dabbawal.h"
 #include "engine/collections/encoding.h"
 #include "replication/cli/load/load_command.h"
+#include "replication/cli/shards/owners.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/resp/command.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/status.h"
 #include "wal/format.h"
 
@@ -72,8 +74,9 @@ static int ask_about(struct walk *w, struct slice key) {
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct walk *w = arg;
   w->answered++;
-  if (reply->kind == '-') return dw_fail(DW_INVALID, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
-  return w->handle ? w->handle(w, reply) : DW_OK;
+  if (reply->kind != '-') return w->handle ? w->handle(w, reply) : DW_OK;
+  const bool has_moved = error_reply_parse(reply->text.data, reply->text.len).rc == DW_WRONG_SHARD;
+  return dw_fail(has_moved ? DW_WRONG_SHARD : DW_INVALID, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
 }
 
 /* Sends the pending commands and handles their replies, which may append the next commands. */
@@ -235,15 +238,30 @@ static int restore_database(struct walk *w, unsigned db, bool fields) {
   return rc || !fields ? rc : each_page(w, restore_page_of_hashes);
 }
 
-int load_restore_deadlines(const char *address, unsigned timeout_ms, bool fields, uint64_t *count) {
+struct job {
+  unsigned timeout_ms;
+  bool fields;
+  uint64_t restored;
+};
+
+static int restore_cluster(void *arg, const char *address, const char *shard, const struct slot_set *slots) {
+  struct job *job = arg;
+  (void)slots; /* a key whose time was restored before is left alone */
   struct walk w = {.command = {.send = append_command, .arg = &w}};
-  int rc = resp_client_open_bulk(address, timeout_ms, PAGE_BYTES, on_reply, &w, &w.client);
-  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = restore_database(&w, db, fields);
-  *count = w.restored;
+  int rc = resp_client_open_bulk(address, job->timeout_ms, PAGE_BYTES, on_reply, &w, &w.client);
+  for (unsigned db = 0; rc == DW_OK && db < (shard ? 1 : DATABASES); db++) rc = restore_database(&w, db, job->fields);
+  job->restored += w.restored;
   resp_client_close(w.client);
   buf_free(&w.command.bytes);
   buf_free(&w.commands);
   buf_free(&w.subjects);
   buf_free(&w.scans);
+  return rc;
+}
+
+int load_restore_deadlines(const char *address, unsigned timeout_ms, bool fields, uint64_t *count) {
+  struct job job = {timeout_ms, fields, 0};
+  const int rc = owners_visit(address, timeout_ms, NULL, restore_cluster, &job);
+  *count = job.restored;
   return rc;
 }

@@ -15,8 +15,8 @@
 #define POSTPONED_BELOW_MS (1ull << 43) /* expiry times from the year 2248 on are not postponed */
 
 /* Restores the real expiry times, using a new connection, and sets *count to the number of keys changed. With
- * `fields`, it also reads all fields of all hashes. Returns DW_INVALID if the server rejects a command, or an error of
- * replication/server/resp/client/call.h. */
+ * `fields`, it also reads all fields of all hashes. If `address` is a shard, it changes all shards. Returns DW_INVALID
+ * if the server rejects a command, or an error of replication/server/resp/client/call.h. */
 int load_restore_deadlines(const char *address, unsigned timeout_ms, bool fields, uint64_t *count);
 
 #endif

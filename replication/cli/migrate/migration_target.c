@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "replication/cli/request.h"
+#include "replication/cli/shards/owners.h"
 
 #define CLOCK_TOLERANCE_S 10
 #define TIMEOUT_MS 10000u /* of silence, after which the primary is searched for again */
@@ -13,9 +14,20 @@ void target_disconnect(struct migration_target *t) {
   t->primary = NULL;
 }
 
+static int refuse_shard(const char *address) {
+  struct shard_part part;
+  const int rc = shard_part_of_node(address, &part);
+  if (rc || !part.name[0]) return rc;
+  return dw_fail(DW_UNSUPPORTED,
+                 "%s is shard %s, and a shard cannot take part in a live migration; migrate into an ordinary cluster "
+                 "first and then run dabbawal shard init, or load a dump",
+                 address, part.name);
+}
+
 static int connect_to_primary(struct migration_target *t) {
   int rc = feed_nodes_discover(&t->nodes, t->nodes.primary_index + (t->nodes.count > t->nodes.named));
   feed_nodes_free(&t->nodes);
+  if (rc == DW_OK) rc = refuse_shard(t->nodes.at[t->nodes.primary_index]);
   if (rc == DW_OK) rc = resp_client_open_as(t->nodes.at[t->nodes.primary_index], NULL, TIMEOUT_MS, &t->primary);
   return rc ? rc : resp_client_ask(t->primary, WORDS("DW.BULK"), NULL);
 }

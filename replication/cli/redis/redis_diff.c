@@ -5,11 +5,13 @@
 #include <stdlib.h>
 
 #include "engine/collections/encoding.h"
+#include "engine/store/store.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/redis/redis_changes.h"
 #include "replication/cli/redis/redis_keys.h"
 #include "replication/cli/redis/redis_server.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/routing.h"
 #include "replication/server/rdb/payload.h"
 #include "replication/server/rdb/value_reader.h"
 #include "wal/base/hash.h"
@@ -17,6 +19,7 @@
 #include "wal/format.h"
 
 #define PROBE_MS 10000u
+#define SHARD_PAGE_KEYS 200u
 
 enum { A, B };
 
@@ -31,14 +34,16 @@ struct key_summary {
 struct side {
   struct redis_server redis;
   struct resp_client *client;
-  uint32_t databases;  /* that may have keys */
-  uint64_t now_ms;     /* after the page was read */
-  bool has_field_ttls; /* in the page */
-  struct buf keys;     /* a struct key_summary for each key of the page */
+  struct diff_source *node; /* unused for Redis */
+  uint32_t databases;       /* that may have keys */
+  uint64_t now_ms;          /* after the page was read */
+  bool has_field_ttls;      /* in the page */
+  struct buf keys;          /* a struct key_summary for each key of the page */
 };
 
 struct comparison {
   struct side side[2];
+  const char *prefix;
   char *pattern;
   unsigned db;
   key_outcome_fn report;
@@ -152,13 +157,37 @@ static int compare_page(struct comparison *c, const struct key_page *page, int s
   return rc;
 }
 
+/* A SCAN of each shard would miss or repeat the keys of a slot that moves. Digests list each key once. */
+static int compare_keys_of_shards(struct comparison *c, int side) {
+  const struct slice prefix = {(const uint8_t *)c->prefix, strlen(c->prefix)};
+  struct diff_source *shards = c->side[side].node;
+  struct key_page page = {0};
+  struct buf from = {0}, to = {0};
+  int rc = append_slice(&from, prefix);
+  if (rc == DW_OK) rc = append_slice(&to, prefix);
+  to.len = prefix_end(to.data, to.len);
+  while (rc == DW_OK && !page.is_last) {
+    rc = diff_source_digest(shards,
+                            &(struct digest_request){0, buf_slice(&from), buf_slice(&to), SHARD_PAGE_KEYS, true, NULL});
+    from.len = 0;
+    if (rc == DW_OK) rc = append_slice(&from, shards->next);
+    if (rc == DW_OK) rc = key_page_take(&page, shards);
+    if (rc == DW_OK) rc = compare_page(c, &page, side);
+  }
+  key_page_free(&page);
+  buf_free(&from);
+  buf_free(&to);
+  return rc;
+}
+
 static int compare_database(struct comparison *c) {
   int rc = DW_OK;
   for (int i = A; rc == DW_OK && i <= B; i++)
     if (c->side[i].databases >> c->db & 1) rc = redis_select(c->side[i].client, c->db);
   for (int i = A; i <= B; i++) {
     struct key_page page = {.is_last = !(c->side[i].databases >> c->db & 1)};
-    while (rc == DW_OK && !page.is_last)
+    if (rc == DW_OK && !page.is_last && c->side[i].node->owners) rc = compare_keys_of_shards(c, i);
+    while (rc == DW_OK && !page.is_last && !c->side[i].node->owners)
       if ((rc = key_page_next(&page, c->side[i].client, c->pattern)) == DW_OK) rc = compare_page(c, &page, i);
     key_page_free(&page);
   }
@@ -190,12 +219,15 @@ static int open_redis(struct side *s, const char *url) {
   return rc;
 }
 
-static int open_node(struct side *s, const char *name, bool strong) {
-  char *address = cli_node(name);
-  int rc = address ? resp_client_open_as(address, NULL, PROBE_MS, &s->client) : DW_INVALID;
-  if (rc == DW_OK && strong) rc = resp_client_ask(s->client, WORDS("DW.READ", "STRONG", "WAIT", "60000"), NULL);
-  s->databases = UINT32_MAX;
-  free(address);
+static int open_node(struct side *s, const char *name, struct diff_options o) {
+  bool is_sharded = false;
+  int rc = diff_source_open_node(s->node, name, o);
+  if (rc == DW_OK && s->node->part.name[0])
+    return dw_fail(DW_UNSUPPORTED, "Redis cannot be compared with one shard; name a running node, without --one-shard");
+  if (rc == DW_OK) rc = resp_client_open_as(s->node->address, NULL, PROBE_MS, &s->client);
+  if (rc == DW_OK && s->node->owners) rc = routing_attach(s->client, s->node->address, o.timeout_ms, &is_sharded);
+  if (rc == DW_OK && o.strong) rc = resp_client_ask(s->client, WORDS("DW.READ", "STRONG", "WAIT", "60000"), NULL);
+  s->databases = is_sharded ? 1 : UINT32_MAX;
   return rc;
 }
 
@@ -211,13 +243,17 @@ static char *pattern_of(const char *prefix) {
   return pattern;
 }
 
-int redis_diff(const char *const sides[2], const char *prefix, bool strong, unsigned timeout_ms, key_outcome_fn report,
-               void *arg) {
-  struct comparison c = {.pattern = pattern_of(prefix), .report = report, .arg = arg};
+int redis_diff(const char *const sides[2], const char *prefix, struct diff_options options, struct diff_source nodes[2],
+               key_outcome_fn report, void *arg) {
+  struct comparison c = {.side = {{.node = &nodes[A]}, {.node = &nodes[B]}},
+                         .prefix = prefix,
+                         .pattern = pattern_of(prefix),
+                         .report = report,
+                         .arg = arg};
   int rc = c.pattern ? DW_OK : dw_fail_nomem(strlen(prefix));
   for (int i = A; rc == DW_OK && i <= B; i++) {
-    rc = redis_diff_applies(sides[i]) ? open_redis(&c.side[i], sides[i]) : open_node(&c.side[i], sides[i], strong);
-    if (rc == DW_OK) resp_client_patience(c.side[i].client, timeout_ms);
+    rc = redis_diff_applies(sides[i]) ? open_redis(&c.side[i], sides[i]) : open_node(&c.side[i], sides[i], options);
+    if (rc == DW_OK) resp_client_patience(c.side[i].client, options.timeout_ms);
   }
   for (; rc == DW_OK && c.db < DATABASES; c.db++) rc = compare_database(&c);
   for (int i = A; i <= B; i++) {

@@ -2,6 +2,7 @@
 #include "replication/cli/redis/redis_keys.h"
 
 #include "engine/collections/encoding.h"
+#include "replication/cli/export/diff_source.h"
 #include "replication/cli/request.h"
 #include "replication/server/rdb/encoding.h"
 #include "replication/server/resp/command.h"
@@ -37,6 +38,20 @@ int key_page_next(struct key_page *page, struct resp_client *c, const char *patt
   page->count = resp_reader_elements(reply) - 1;
   page->is_last = slice_equal(element(page, 0), (struct slice){(const uint8_t *)"0", 1});
   return DW_OK;
+}
+
+int key_page_take(struct key_page *page, const struct diff_source *source) {
+  struct resp_reader *r = &page->reply;
+  int rc = DW_OK;
+  r->text.len = r->ends.len = 0;
+  for (size_t i = 0; rc == DW_OK && i <= source->keys; i++) { /* element 0 takes the place of the cursor */
+    if (i) rc = append_slice(&r->text, diff_source_field(source, i - 1, DIGEST_KEY));
+    if (rc == DW_OK) rc = buf_append(&r->text, "\n", 1);
+    if (rc == DW_OK) rc = buf_append(&r->ends, &r->text.len, sizeof r->text.len);
+  }
+  page->count = source->keys;
+  page->is_last = !source->next.n;
+  return rc;
 }
 
 void key_page_free(struct key_page *page) {

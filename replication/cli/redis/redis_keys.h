@@ -6,6 +6,8 @@
 #include "engine/collections/collection.h"
 #include "replication/server/resp/client/call.h"
 
+struct diff_source;
+
 /* Zero-initialize the struct for each scan. */
 struct key_page {
   size_t count;
@@ -17,6 +19,8 @@ int redis_select(struct resp_client *, unsigned db);
 /* Reads the next page of the selected database, which may be empty. A key may occur in several pages. */
 int key_page_next(struct key_page *, struct resp_client *, const char *pattern);
 struct slice key_page_at(const struct key_page *, size_t i);
+/* Fills the page with the keys that the source's last digest has listed. */
+int key_page_take(struct key_page *, const struct diff_source *);
 void key_page_free(struct key_page *);
 
 struct dumped_key {

@@ -38,6 +38,7 @@
 #include "engine/txn/counter.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
+#include "replication/cli/shards/owners.h"
 #include "replication/cli/wal/diverged.h"
 #include "replication/cli/wal/replay_copy.h"
 #include "replication/cli/wal/replay_missing.h"
@@ -344,12 +345,33 @@ static int check_outcome(const struct replay *r) {
   return dw_fail(DW_CONFLICT, "the replay has ended, but has left out some writes");
 }
 
+/* A replay compares the file with the log and the tokens of one cluster, so it cannot follow a key to another shard. */
+static int check_slots(const char *address, const struct slot_set *written) {
+  struct shard_part target;
+  struct slot_set moved = {0};
+  struct buf text = {0};
+  int rc = shard_part_of_node(address, &target);
+  for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
+    if (slot_set_has(written, slot) && !slot_set_has(&target.slots, slot)) slot_set_add(&moved, slot);
+  if (rc || !slot_set_count(&moved)) return rc;
+  if ((rc = slot_set_format(&moved, &text)) == DW_OK) {
+    printf("The file has writes to these slots of other shards: %.*s\n", (int)text.len, (const char *)text.data);
+    rc = dw_fail(DW_WRONG_SHARD,
+                 "nothing was written: shard %s does not serve all slots that the file has writes to; move them back "
+                 "with dabbawal shard move, and run the replay again",
+                 target.name);
+  }
+  buf_free(&text);
+  return rc;
+}
+
 static int replay_file(const char *file, const struct replay_options *o) {
   struct replay_plan x = {0};
   struct replay_tokens names = {0};
   struct replay *r = calloc(1, sizeof *r);
   char *address = cli_node(o->to);
   int rc = !address ? DW_INVALID : r ? replay_walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
+  if (rc == DW_OK) rc = check_slots(address, &names.slots);
   if (rc == DW_OK && r) {
     *r = (struct replay){.plan = &x, .names = &names, .report = {.options = o, .counters = &x.counters}, .ns = NS_USER};
     x.counters = (struct replay_counters){.address = address, .file = file};

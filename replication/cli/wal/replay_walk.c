@@ -240,6 +240,13 @@ static int note_ended_reservations(struct replay_tokens *x, const struct wal_com
   return rc;
 }
 
+static void note_slots(struct replay_tokens *x, const struct wal_commit *c) {
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;)
+    if (op.type != OP_DELETE_RANGE && ns_is_database(op.key[0]))
+      slot_set_add(&x->slots, key_slot(op.key + 1, op.klen - 1));
+}
+
 static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
   struct wal_op op;
   for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
@@ -279,7 +286,9 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
   for (dw_lsn lsn = b->h.first_lsn; rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; lsn++) {
     if (lsn <= w->shared_lsn && !commit_is_staged_part(&c)) continue;
+    if (cli_has_extension(&c, EXT_MOVED_IN) || cli_has_extension(&c, EXT_MOVED_OUT)) continue; /* the move repeats it */
     if (!w->names->whole) print_ranges(lsn, &c);
+    if (!w->names->whole && !cli_commit_cause(&c)) note_slots(w->names, &c);
     if (!w->names->whole && (rc = note_ended_reservations(w->names, &c))) break;
     if (upgrades_format(&c)) w->names->upgrade_lsn = lsn;
     if ((rc = look_at_name(w, lsn, &c, &walked)) || !walked || cli_has_extension(&c, EXT_SWEPT)) continue;

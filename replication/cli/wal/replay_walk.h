@@ -3,6 +3,7 @@
 #define DW_CLI_WAL_REPLAY_WALK_H
 
 #include "engine/collections/changes.h"
+#include "engine/shard/slots.h"
 #include "engine/txn/token_internal.h"
 #include "replication/cli/wal/replay_erased.h"
 
@@ -47,6 +48,7 @@ struct replay_tokens {
   struct replay_token *list;
   size_t n, cap;
   struct treap_node *ended;             /* the ids of the reservations that end in the file */
+  struct slot_set slots;                /* of the keys that clients have written in the file */
   bool whole;                           /* pass 0 has finished */
   dw_lsn upgrade_lsn;                   /* of the upgrade to format 2, if the file has it */
   const struct replay_erasures *erased; /* what later passes leave out */

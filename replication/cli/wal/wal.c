@@ -269,6 +269,12 @@ static int is_erased(const struct dump *d, const struct change *c, struct data_a
   return rc;
 }
 
+const char *cli_commit_cause(const struct wal_commit *c) {
+  if (cli_has_extension(c, EXT_MOVED_IN)) return "copied from another shard";
+  if (cli_has_extension(c, EXT_MOVED_OUT)) return "belongs to another shard";
+  return cli_has_extension(c, EXT_SWEPT) ? "expired or evicted" : NULL;
+}
+
 static int print_commits(struct dump *d, const struct block_header *h, const uint8_t *raw, size_t n) {
   size_t off = 0;
   struct wal_commit c;
@@ -280,7 +286,7 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
     int64_t added;
     if (lsn < d->from) continue;
     added_walk_begin(&sums, &c);
-    const bool swept = cli_has_extension(&c, EXT_SWEPT);
+    const char *cause = cli_commit_cause(&c);
     const struct data_age age = d->diverged ? erasure_age_of_diverged(d->diverged, h) : (struct data_age){.lsn = lsn};
     while ((rc = changes_next(&reader, &change)) == DW_OK) {
       const bool is_increment = added_walk_has(&sums, change.index, &added);
@@ -295,7 +301,8 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
       cli_print_deadline(change.head.deadline_ms);
       if (is_increment) printf(" (%+lld)", (long long)added);
       if (d->who) print_writer(d->who, write_user_of_commit(&c));
-      puts(swept && change.kind != CHANGE_INTERNAL ? " (expired or evicted)" : "");
+      if (cause && change.kind != CHANGE_INTERNAL) printf(" (%s)", cause);
+      putchar('\n');
       if (change.head.type) print_elements(&change, d->values);
     }
     d->tag = reader.tag;

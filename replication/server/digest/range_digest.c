@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/collections/field_ttl.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/core/engine.h"
 #include "engine/feed/elements.h"
 #include "replication/server/resp/protocol/codec.h"
@@ -166,13 +167,18 @@ static int visit_part(struct range_digest *d) {
   return rc == DW_NOT_FOUND ? end_key(d) : rc;
 }
 
+static bool is_served(const struct range_digest *d, struct slice key) {
+  const struct key_guard *guard = key_guard_of(d->engine);
+  return !guard || guard->shows(d->engine, key, (struct read_position){dw_snapshot_lsn(d->snapshot), true});
+}
+
 /* A digest stops only at a key that the user may read, because the reply names that key. */
 static int visit_key(struct range_digest *d, bool *done) {
   if ((*done = !dw_iter_valid(d->iter))) return dw_iter_status(d->iter);
   const struct slice key = current_key(d);
   const bool readable = !d->request.user || user_may_key(d->request.user, PERM_READ, key.data, key.n);
   const struct value_head head = engine_iter_head(d->iter);
-  if (readable && !deadline_passed(value_expiry_ms(&head), d->now_ms)) {
+  if (readable && !deadline_passed(value_expiry_ms(&head), d->now_ms) && is_served(d, key)) {
     *done = d->keys && (d->keys == d->request.max_keys || d->cost >= DIGEST_COST || d->listed.len >= LISTED_BYTES);
     if (*done) d->next = key;
     return *done ? DW_OK : begin_key(d);
@@ -192,7 +198,9 @@ static int visit_key(struct range_digest *d, bool *done) {
 static int open_snapshot(struct range_digest *d) {
   const struct digest_request *r = &d->request;
   const dw_range range = {r->from.data, r->from.n, r->to.data, r->to.n};
-  int rc = dw_snapshot_create(d->engine, &d->read_options, &d->snapshot);
+  const struct key_guard *guard = key_guard_of(d->engine);
+  int rc = guard ? guard->check_scan(d->engine) : DW_OK;
+  if (rc == DW_OK) rc = dw_snapshot_create(d->engine, &d->read_options, &d->snapshot);
   if (rc == DW_OK) rc = engine_snapshot_iter(d->snapshot, database_ns(r->db), &range, true, &d->iter);
   if (rc == DW_OK) dw_iter_seek_first(d->iter);
   d->now_ms = dw_now_ms(d->engine);

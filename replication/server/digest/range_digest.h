@@ -1,7 +1,8 @@
 /* Hashes the keys of a range by their content, so that `dabbawal diff` can compare data with different histories.
  *
  * A key's hash covers what commands can read: the string or the elements, and a stream's state, groups, consumer names
- * and pending entries. It does not depend on how they are stored. Expired keys are left out. Hashes of elements and of
+ * and pending entries. It does not depend on how they are stored. Expired keys are left out, and so are
+ * a shard's copies of keys that it does not serve. Hashes of elements and of
  * keys are combined with XOR, so the hashes of adjacent ranges can be combined too. Nodes of different releases compare
  * these hashes, so their definition must not change. They are not cryptographic.
  *

@@ -50,6 +50,10 @@ static int start(pid_t *pid) {
   }
   const int client = accept(fd, NULL, NULL);
   ck_assert_int_ge(client, 0);
+  const int probe = accept(fd, NULL, NULL); /* it asks whether the server is a shard */
+  ck_assert_int_gt(recv(probe, address, sizeof address, 0), 0);
+  ck_assert_int_eq(send(probe, "$-1\r\n", 5, 0), 5);
+  close(probe);
   close(fd);
   return client;
 }

@@ -206,7 +206,10 @@ START_TEST(a_record_that_a_fenced_primary_has_logged_is_in_doubt_not_refused) {
   char asked[200];
   write_text("one.tsv", "k\tv\n");
   pid_t l = start("l", cli_load, fmt("127.0.0.1:%d one.tsv", port));
-  int loader = accept(fd, NULL, NULL);
+  const int loader = accept(fd, NULL, NULL), probe = accept(fd, NULL, NULL); /* it asks whether the server is a shard */
+  ck_assert_int_gt(recv(probe, asked, sizeof asked, 0), 0);
+  ck_assert_int_eq(send(probe, "$-1\r\n", 5, MSG_NOSIGNAL), 5);
+  close(probe);
   ck_assert_int_gt(recv(loader, asked, sizeof asked, 0), 0);
   ck_assert_int_eq(send(loader, answer, sizeof answer - 1, MSG_NOSIGNAL), sizeof answer - 1);
   ck_assert_int_eq(finish(l), EXIT_RUNTIME);

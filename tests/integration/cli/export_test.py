@@ -198,15 +198,19 @@ def diff_finds_each_kind_of_difference():
 
 
 def mock_node(answer):
-    """Serves one connection, and closes it when `answer` returns None for a command."""
+    """Says that it is not a shard, and closes a connection when `answer` returns None for another command."""
     listener = socket.create_server((HOST, 0))
 
+    def reply(command):
+        return b"$-1\r\n" if command[0] == b"DW.SHARD" else answer(command)
+
     def serve():
-        with listener, listener.accept()[0] as s, s.makefile("rb") as stream:
-            while stream.peek(1) and (response := answer(read_reply(stream)[1])):
+        with listener.accept()[0] as s, s.makefile("rb") as stream:
+            while stream.peek(1) and (response := reply(read_reply(stream)[1])):
                 s.sendall(response)
 
-    threading.Thread(target=serve, daemon=True).start()
+    for _ in range(2):
+        threading.Thread(target=serve, daemon=True).start()
     return listener.getsockname()[1]
 
 

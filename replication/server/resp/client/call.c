@@ -19,10 +19,23 @@ struct resp_client {
   struct resp_reader reader;
   resp_reply_fn reply;
   void *arg;
-  size_t read_at; /* for resp_client_read: the bytes of the input that it has used */
-  bool answered;  /* once at least */
-  bool bulk;      /* the next reply is that of DW.BULK, and is not for the caller */
+  size_t read_at;                  /* for resp_client_read: the bytes of the input that it has used */
+  bool answered;                   /* once at least */
+  bool bulk;                       /* the next reply is that of DW.BULK, and is not for the caller */
+  struct resp_transport transport; /* all zero: none */
 };
+
+void resp_client_set_transport(struct resp_client *c, struct resp_transport transport) {
+  c->transport = transport;
+}
+
+static int use_transport(struct resp_client *c) {
+  struct connection *io = &c->dial.io;
+  if (!io->out.len) return dw_fail(DW_INVALID, "no command awaits a reply");
+  const int rc = c->transport.exchange(c->transport.self, &io->out, &io->in, c->timeout_ms);
+  io->out.len = 0;
+  return rc;
+}
 
 int resp_client_queue(struct resp_client *c, const void *p, size_t n) {
   return buf_append(&c->dial.io.out, p, n);
@@ -66,7 +79,12 @@ int resp_client_pump_or(struct resp_client *c, const int fds[2], bool idle, bool
   struct connection *io = &c->dial.io;
   struct connection_events events;
   io->in.len = 0;
-  int received = connection_wait(io, true, fds, idle ? -1 : (int)c->timeout_ms, &events);
+  if (c->transport.self && (io->out.len || !idle)) {
+    const int exchanged = use_transport(c), taken = take_replies(c, &io->in);
+    *ready = false;
+    return taken ? taken : exchanged;
+  }
+  int received = connection_wait(io, !c->transport.self, fds, idle ? -1 : (int)c->timeout_ms, &events);
   *ready = events.woken;
   if (events.timed_out) return dw_fail(DW_TIMEOUT, "%s has not answered for %u s", io->name, c->timeout_ms / 1000);
   if (received == DW_CLOSED && io->in.len) received = DW_OK; /* the socket's end follows that of TLS */
@@ -100,7 +118,7 @@ int resp_client_read(struct resp_client *c, const struct resp_reader **reply) {
     size_t used = 0;
     if (c->read_at == in->len) {
       in->len = c->read_at = 0;
-      rc = dial_move(&c->dial, c->timeout_ms);
+      rc = c->transport.self ? use_transport(c) : dial_move(&c->dial, c->timeout_ms);
     } else if ((rc = resp_reader_feed(&c->reader, in->data + c->read_at, in->len - c->read_at, &used, &complete))) {
       dw_fail_prefix(rc, "%s", c->dial.io.name);
     }
@@ -243,6 +261,7 @@ int resp_client_open_bulk(const char *address, unsigned timeout_ms, size_t text_
 
 void resp_client_close(struct resp_client *c) {
   if (!c) return;
+  if (c->transport.self) c->transport.close(c->transport.self);
   dial_close(&c->dial);
   resp_reader_free(&c->reader);
   free(c);

@@ -21,6 +21,15 @@ int resp_client_open_bulk(const char *address, unsigned timeout_ms, size_t text_
                           struct resp_client **);
 void resp_client_close(struct resp_client *);
 
+/* Answers the commands in place of the client's own connection, for example by sending them to several nodes. */
+struct resp_transport {
+  void *self;
+  /* Blocks until it has appended one reply for each of the commands. After an error it may have appended the first few. */
+  int (*exchange)(void *self, const struct buf *commands, struct buf *replies, unsigned timeout_ms);
+  void (*close)(void *self); /* called by resp_client_close */
+};
+void resp_client_set_transport(struct resp_client *, struct resp_transport); /* only whole commands may then be queued */
+
 /* Queues bytes of one or more commands; does not send. */
 int resp_client_queue(struct resp_client *, const void *, size_t);
 size_t resp_client_queued(const struct resp_client *);
