@@ -45,14 +45,14 @@ def stream_contents(flat, positions):
     return [*(info[name] for name in (b"entries", b"last-generated-id", b"max-deleted-entry-id", b"entries-added")), groups]
 
 
-def contents(port, positions=True):
+def contents(port, positions=True, databases=16):
     """Maps (database, key) to (value, expiry time). Keys that begin with "other:" are left out. Without `positions`, so is the entries-read
     of consumer groups, which Redis 7.0 does not write to its append-only file."""
     readers = {b"string": ("GET", [], bytes), b"list": ("LRANGE", [0, -1], list), b"set": ("SMEMBERS", [], sorted), b"hash": ("HGETALL", [], as_dict),
                b"zset": ("ZRANGE", [0, -1, "WITHSCORES"], lambda flat: [(m, float(s).hex()) for m, s in as_dict(flat).items()]),
                b"stream": ("XINFO STREAM", ["FULL", "COUNT", 0], lambda flat: stream_contents(flat, positions))}
     found = {}
-    for db, listed in enumerate(say(port, *(c for n in range(16) for c in (f"SELECT {n}", "KEYS *")))[1::2]):
+    for db, listed in enumerate(say(port, *(c for n in range(databases) for c in (f"SELECT {n}", "KEYS *")))[1::2]):
         keys = [k for k in listed if not k.startswith(b"other:")]
         if not keys:
             continue

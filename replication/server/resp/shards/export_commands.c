@@ -76,7 +76,7 @@ static int settle(struct admin_call *call) {
 }
 ADMIN_COMMAND(settle_command) = {.run = settle, .operators = true, .writes = true};
 
-#define MOVES_KEYS (ADMIN_CHANGE | PERM_READ | PERM_WRITE | EVERY_KEY)
+#define MOVES_KEYS (PERM_LINK | PERM_READ | PERM_WRITE | EVERY_KEY | ADMIN_WRITE)
 
 /* clang-format off */
 static const struct subcommand subs[] = {
