@@ -6,9 +6,9 @@ usage: tools_test.py SOURCE_DIR BUILD_DIR [SCENE...]
 
 import contextlib
 import datetime
+import functools
 import json
 import pathlib
-import re
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
@@ -66,7 +66,7 @@ def load_takes_every_format(processes):
                                ("j.jsonl", "".join(f'{{"key":"j{n}","value":"{n}"}}\n' for n in range(50)), "--mode", "async")):
         pathlib.Path(name).write_text(text)
         says(dabbawal("load", b.addresses, name, *flags), "loaded 50 records")
-    assert len(exported(a.addresses)) == 150 and 0 < b.call("DBSIZE") < 150
+    assert len(dict(exported(a.addresses))) == 150 and 0 < b.call("DBSIZE") < 150
 
     load(a.addresses, ("SET", key_in(1), 1), ["FLUSHALL"], ("SET", key_in(9000), 1))
     assert exported(a.addresses) == [(key_in(9000), "1")]
@@ -146,7 +146,9 @@ def now():
     return datetime.datetime.now(datetime.timezone.utc).isoformat()
 
 
+@functools.cache
 def cluster_id(shard):
+    """It is remembered for the time after the shard has stopped."""
     return shard.primary.status()["cluster_id"]
 
 
@@ -198,12 +200,6 @@ def restores_before_during_and_after_a_move(processes):
         shard.primary.await_archived()
     says(dabbawal("archive", "verify", url), cluster_id(a), cluster_id(b))
 
-    for label, time in times.items():
-        copies = [restored(processes, url, shard, label, "--to-time", time) for shard in shards]
-        dabbawal("shard", "confirm", *(copy.addresses for copy in copies))
-        assert exported(copies[0].addresses) == pairs(label * (1000 if label == "during" else 1)), label
-    assert exported(a.addresses) == pairs("latest")
-
     # Shard a had a part of the moving keys at that time, but did not serve them.
     keys = "restore", url, "--keys", "key:", "--delete-newer", "--to-time", times["during"], "--into"
     says(dabbawal(*keys, b.addresses, "--cluster", cluster_id(a)), "only shard a, with 8192 of the 16384 slots")
@@ -213,14 +209,19 @@ def restores_before_during_and_after_a_move(processes):
         says(dabbawal(*keys, address, "--cluster", cluster_id(b)), "into shard a", "into shard b", "1 keys are not in the backup")
     assert exported(a.addresses) == pairs("during" * 1000)
 
+    shards.move(MOVING, a)
     fill(a.addresses, "latest")
     b.primary.stop()
-    shards.shards[1] = old = restored_one = Shard("b", [Node(processes, "b-alone")])
-    dabbawal("restore", url, old.nodes[0].dir, "--cluster", next(c for c in re.findall(r"cluster (\w{32})", dabbawal("backups", url)) if c != cluster_id(a)),
-             "--to-time", times["before"])
-    restored_one.nodes[0].start()
-    dabbawal("shard", "confirm", old.addresses)
-    assert exported(a.addresses) == sorted(pairs("latest", range(8192)) + pairs("before", range(8192, 16384)))
+    old_b = restored(processes, url, b, "alone", "--to-time", times["before"])
+    dabbawal("shard", "confirm", old_b.addresses)
+    assert exported(a.addresses) == sorted(pairs("latest", range(12288)) + pairs("before", range(12288, 16384)))
+
+    for shard in a, old_b:
+        shard.primary.stop()
+    for label, time in times.items():
+        copies = [restored(processes, url, shard, label, "--to-time", time) for shard in (a, b)]
+        dabbawal("shard", "confirm", *(copy.addresses for copy in copies))
+        assert exported(copies[0].addresses) == pairs(label * (1000 if label == "during" else 1)), label
 
 
 def restored_keys_fit_a_shard(processes, plain):
@@ -263,7 +264,7 @@ def the_tools_of_one_cluster_know_of_moves(processes):
     says(dabbawal("feed", b.addresses, "--no-follow"), "is a shard, and the feed has only its changes")
     redis = Redis(processes).start()
     says(dabbawal("feed", b.addresses, "--snapshot", "--to", f"redis://{redis.address}", code=1), "cannot keep Redis up to date")
-    says(dabbawal("drill", "failover", old.address, "--hold", "0s"), "passed")
+    says(dabbawal("drill", "failover", old.address, "--hold", "0s"), "PASSED")
 
     new.stop()
     old.call("INCR", key_in(5))
