@@ -189,21 +189,24 @@ static int stop_at_uncleaned(void *arg, struct slice key, struct slice value) {
   return rc || r.stage >= ERASURE_CLEANED ? rc : DW_CONFLICT;
 }
 
-int erasures_were_deleting(dw_snapshot *snapshot, bool *deleting) {
-  const int rc = erasure_scan(snapshot, NS_ERASURES, (struct slice){(const uint8_t *)"o", 1}, stop_at_uncleaned, NULL);
-  *deleting = rc == DW_CONFLICT;
-  return *deleting ? DW_OK : rc;
+/* The summary is read last, so that it shows an erasure that is cleaned during the scan. */
+int erasures_were_deleting(dw_engine *e, dw_lsn lsn, bool *deleting) {
+  struct erasure_summary s;
+  dw_snapshot *snapshot = NULL;
+  int rc = erasure_summary_applied(e, &s);
+  if (rc == DW_OK && s.open && (rc = dw_snapshot_create(e, NULL, &snapshot)) == DW_OK)
+    rc = erasure_scan(snapshot, NS_ERASURES, (struct slice){(const uint8_t *)"o", 1}, stop_at_uncleaned, NULL);
+  dw_snapshot_destroy(snapshot);
+  if (rc == DW_OK && s.open) rc = erasure_summary_applied(e, &s);
+  *deleting = rc == DW_CONFLICT || s.cleaned_lsn > lsn;
+  return rc == DW_CONFLICT ? DW_OK : rc;
 }
 
 int erasures_are_deleting(dw_engine *e, uint64_t min_age_ms, bool *deleting) {
   struct erasure_summary s;
-  dw_snapshot *snapshot = NULL;
-  int rc = erasure_summary_applied(e, &s);
-  *deleting = s.total && min_age_ms && dw_now_ms(e) - s.last_ms < min_age_ms; /* a future time wraps around */
-  if (rc || *deleting || !s.open) return rc;
-  if ((rc = dw_snapshot_create(e, NULL, &snapshot)) == DW_OK) rc = erasures_were_deleting(snapshot, deleting);
-  dw_snapshot_destroy(snapshot);
-  return rc;
+  const int rc = erasure_summary_applied(e, &s);
+  *deleting = s.total && dw_now_ms(e) - s.last_ms < min_age_ms; /* a future time wraps around */
+  return rc || *deleting ? rc : erasures_were_deleting(e, UINT64_MAX, deleting);
 }
 
 uint64_t erasures_last_ms(dw_engine *e) {

@@ -10,7 +10,7 @@
 
 /* Sets *deleting if an applied erasure is not cleaned yet, or was recorded less than min_age_ms ago. */
 int erasures_are_deleting(dw_engine *, uint64_t min_age_ms, bool *deleting);
-/* Sets *deleting if the snapshot has an erasure that is not cleaned. */
-int erasures_were_deleting(dw_snapshot *, bool *deleting);
+/* Sets *deleting unless all applied erasures were cleaned by this LSN. */
+int erasures_were_deleting(dw_engine *, dw_lsn, bool *deleting);
 
 #endif

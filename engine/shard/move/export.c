@@ -42,7 +42,8 @@ static int choose_slots(struct slot_export *x, const struct shard_map *target, s
       slot_set_add(&x->translator.slots, slot);
   *slots = x->translator.slots;
   if (rc == DW_OK && !slot_set_count(slots))
-    rc = dw_fail(DW_CONFLICT, "the shard %s owns none of the slots; see `dabbawal shard status`", m->shards[m->self].name);
+    rc = dw_fail(DW_CONFLICT, "the shard %s owns none of the slots; see `dabbawal shard status`",
+                 m->shards[m->self].name);
   free(m);
   return rc;
 }
@@ -53,7 +54,7 @@ static int take_snapshot(struct slot_export *x) {
   const int rc = log_position_snapshot(x->e, NULL, NULL, &x->copy.snapshot, &x->log.at);
   x->snapshot_lsn = x->log.at.lsn;
   if (key_count_databases(x->e, counts)) x->copy.total_keys = counts[0].keys;
-  return rc ? rc : move_terms_check_snapshot(x->copy.snapshot);
+  return rc;
 }
 
 static void destroy(struct slot_export *x) {
@@ -76,8 +77,8 @@ int export_open(dw_engine *e, const struct export_request *request, struct slot_
   x->translator.out.tag = request->value_tag;
   int rc = request->value_tag ? export_check(x, x->epoch) : dw_fail(DW_INVALID, "the target has no value tag");
   if (rc == DW_OK) rc = append_slice(&x->terms, request->terms);
-  if (rc == DW_OK) rc = move_terms_check(e, request->terms);
   if (rc == DW_OK) rc = take_snapshot(x);
+  if (rc == DW_OK) rc = move_terms_check(e, request->terms, x->snapshot_lsn);
   if (rc == DW_OK) rc = choose_slots(x, request->target, slots);
   if (rc) {
     destroy(x);
@@ -130,7 +131,8 @@ static int copy_held(struct slot_export *x, dw_snapshot *snapshot, struct reserv
   int rc = reservation_look(snapshot, r, &is_bound);
   if (rc || r->state != RESERVATION_HELD) return rc == DW_NOT_FOUND ? DW_OK : rc;
   rc = engine_snapshot_look_stored(snapshot, NS_USER, r->key.data, r->key.len, true, &counter, see_nothing, NULL);
-  return rc && rc != DW_NOT_FOUND ? rc : translate_held_reservation(&x->translator, r, counter.first_reserved, is_bound);
+  return rc && rc != DW_NOT_FOUND ? rc
+                                  : translate_held_reservation(&x->translator, r, counter.first_reserved, is_bound);
 }
 
 /* If the freeze has ended meanwhile, the records may be newer than the log that was sent. The release then fails, and
@@ -141,7 +143,8 @@ static int copy_held_reservations(struct slot_export *x, size_t bytes) {
   if (!x->sends_held) x->next_held = LIST_FIRST(&x->translator.held_list);
   x->sends_held = true;
   int rc = x->next_held ? dw_snapshot_create(x->e, NULL, &snapshot) : DW_OK;
-  for (; rc == DW_OK && x->next_held && x->translator.out.body.len < bytes; x->next_held = LIST_NEXT(x->next_held, list)) {
+  for (; rc == DW_OK && x->next_held && x->translator.out.body.len < bytes;
+       x->next_held = LIST_NEXT(x->next_held, list)) {
     memcpy(r.id, x->next_held->id, sizeof r.id);
     rc = copy_held(x, snapshot, &r);
   }
@@ -170,7 +173,7 @@ int export_read(struct slot_export *x, dw_lsn attempt, size_t bytes, struct buf 
   t->out.body.len = t->out.ops = 0;
   int rc = export_check(x, primary_epoch(x->e));
   if (rc == DW_OK) rc = fill(x, bytes, &batch.stage);
-  if (rc == DW_OK) rc = move_terms_check(x->e, buf_slice(&x->terms));
+  if (rc == DW_OK) rc = move_terms_check(x->e, buf_slice(&x->terms), x->snapshot_lsn);
   batch.features = engine_features(x->e) & MOVE_FEATURES;
   if (batch.features) batch.features |= BLOCK_FEATURE_STAGED_RESULTS;
   batch.scanned_keys = x->copy.scanned_keys;

@@ -53,7 +53,8 @@ int export_freeze(struct slot_export *x) {
   const dw_write_options options = {.durability = DW_DURABILITY_OS, .timeout_ms = PREPARED_WAIT_MS};
   dw_lsn lsn = 0;
   int rc = shard_await_safety(x->e);
-  if (rc == DW_OK) rc = conditional_write(x->e, &options, NULL, &(struct conditional_write){export_decide_freeze, x}, &lsn);
+  if (rc == DW_OK)
+    rc = conditional_write(x->e, &options, NULL, &(struct conditional_write){export_decide_freeze, x}, &lsn);
   if (rc == DW_OK) export_frozen(x, lsn);
   if (rc) export_thaw(x);
   return rc ? dw_fail_prefix(rc, "the source cannot begin the hand-over") : DW_OK;
@@ -95,7 +96,7 @@ int export_decide_hand_over(void *hand_over, struct write_view *v, dw_batch *out
 
 int export_release(struct slot_export *x, struct slice terms, struct buf *map) {
   struct hand_over h = {x, x->target.name, map};
-  int rc = move_terms_check(x->e, terms);
+  int rc = move_terms_check(x->e, terms, x->snapshot_lsn);
   if (rc == DW_OK) rc = shard_commit_safely(x->e, &(struct conditional_write){export_decide_hand_over, &h}, NULL);
   export_thaw(x);
   return rc;

@@ -70,18 +70,12 @@ static int check_protection(dw_engine *source, const struct move_terms *terms) {
   return rc;
 }
 
-int move_terms_check(dw_engine *source, struct slice bytes) {
+int move_terms_check(dw_engine *source, struct slice bytes, dw_lsn snapshot_lsn) {
   struct move_terms terms;
   bool deleting = false;
   int rc = move_terms_decode(bytes, &terms);
   if (rc == DW_OK) rc = check_protection(source, &terms);
   free(terms.policies.at);
-  if (rc == DW_OK) rc = erasures_are_deleting(source, 0, &deleting);
-  return rc ? rc : await_erasures("source", deleting);
-}
-
-int move_terms_check_snapshot(dw_snapshot *snapshot) {
-  bool deleting;
-  const int rc = erasures_were_deleting(snapshot, &deleting);
+  if (rc == DW_OK) rc = erasures_were_deleting(source, snapshot_lsn, &deleting);
   return rc ? rc : await_erasures("source", deleting);
 }

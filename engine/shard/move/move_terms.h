@@ -17,17 +17,14 @@ struct move_terms {
  * DW_UNSUPPORTED (the bytes are from a newer release), DW_NO_MEMORY. */
 int move_terms_decode(struct slice, struct move_terms *out);
 
-/* On the target. Appends its terms. Call it before SHARD_BEGIN, and again for the hand-over. Errors: DW_CONFLICT (no
+/* On the target. Appends its terms. Call it before an attempt, and again for the hand-over. Errors: DW_CONFLICT (no
  * attempt may begin yet, because of a recent erasure), DW_NO_MEMORY, and those of reading the store. */
 int move_terms_describe(dw_engine *target, struct buf *out);
 
-/* On the source. Call it when an export opens, before each batch, and before the hand-over. It reads no data unless the
- * cluster has had an erasure. Errors: DW_RESIDENCY, DW_INVALID (the target is not encrypted, or has weaker
- * policies), DW_CONFLICT (an erasure is still deleting, so try again later), and those of move_terms_decode and of
- * reading the store. */
-int move_terms_check(dw_engine *source, struct slice terms);
-/* On the source. Call it once, before anything is sent from the snapshot, which may be older than what move_terms_check
- * sees. Errors: DW_CONFLICT, and those of reading the store. */
-int move_terms_check_snapshot(dw_snapshot *);
+/* On the source, for a copy that began with the snapshot at this LSN. Call it when an export opens, before each batch
+ * is sent, and before the hand-over. It reads no data unless the cluster has had an erasure. Errors: DW_RESIDENCY,
+ * DW_INVALID (the target is not encrypted, or has weaker policies), DW_CONFLICT (the snapshot may have erased data, so
+ * try again later), and those of move_terms_decode and of reading the store. */
+int move_terms_check(dw_engine *source, struct slice terms, dw_lsn snapshot_lsn);
 
 #endif
