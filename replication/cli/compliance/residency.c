@@ -4,9 +4,12 @@
 #include "replication/cli/request.h"
 #include "replication/cli/shards/deployment.h"
 #include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/status.h"
 
 #define ANSWER_MS 10000u
+#define CHANGE_MS 60000u /* a new rule waits for the followers */
 
 static struct { bool json, cluster, archive; } flag;
 
@@ -59,10 +62,9 @@ struct change {
   const struct cli_call *call;
   const char *const *words;
   const char *prefix, *regions; /* of a new rule; otherwise NULL */
-  size_t may_lack;              /* the number of further shards on which a removal may find nothing */
 };
 
-static int check_cluster(struct change *change, const char *node) {
+static int check_cluster(const struct change *change, const char *node) {
   struct feed_nodes nodes;
   if (!change->regions) return EXIT_OK;
   if (feed_nodes_init(&nodes, node)) return cli_fail(change->call->name, EXIT_CONFIG, "%s", dw_last_error());
@@ -72,14 +74,17 @@ static int check_cluster(struct change *change, const char *node) {
   return code;
 }
 
-static int change_cluster(struct change *change, const char *node) {
-  struct feed_nodes nodes;
-  if (feed_nodes_init(&nodes, node)) return cli_fail(change->call->name, EXIT_CONFIG, "%s", dw_last_error());
-  const int rc = feed_nodes_write(&nodes, 0, change->words);
-  feed_nodes_free(&nodes);
-  if (rc != DW_NOT_FOUND || !change->may_lack) return cli_result(change->call, rc);
-  change->may_lack--;
-  return EXIT_OK;
+/* If `may_lack` is not 0, a removal may find nothing, which lowers it. */
+static int change_shard(const struct change *change, const char *primary, size_t *may_lack) {
+  size_t lengths[5], count = 0;
+  struct buf reply = {0};
+  char kind;
+  for (; change->words[count]; count++) lengths[count] = strlen(change->words[count]);
+  const int rc = resp_call_argv(primary, CHANGE_MS, count, (const void *const *)change->words, lengths, &kind, &reply);
+  const bool lacks = rc && *may_lack && error_reply_parse(reply.data, reply.len).rc == DW_NOT_FOUND;
+  *may_lack -= lacks;
+  buf_free(&reply);
+  return cli_result(change->call, lacks ? DW_OK : rc);
 }
 
 /* A shard that is added meanwhile may get keys from one that lacks the rule. */
@@ -92,15 +97,15 @@ static int check_same_shards(const struct cli_call *c, const struct deployment *
   return cli_result(c, rc);
 }
 
-static int change_shards(struct change *change, const struct deployment *d) {
+static int change_shards(const struct change *change, const struct deployment *d) {
   const char *command = change->call->name;
   if (deployment_check_confirmed(d)) return cli_fail(command, EXIT_RUNTIME, "nothing was changed: %s", dw_last_error());
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
     if (check_cluster(change, s->primary))
       return cli_fail(command, EXIT_RUNTIME, "nothing was changed, because of shard %s", s->entry.name);
-  change->may_lack = d->count - 1;
+  size_t may_lack = d->count - 1;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
-    if (change_cluster(change, s->primary))
+    if (change_shard(change, s->primary, &may_lack))
       return cli_fail(command, EXIT_RUNTIME, "the change has stopped at shard %s, so the shards may differ",
                       s->entry.name);
   for (size_t i = d->count; change->regions && i < d->count + d->removed; i++)
@@ -109,14 +114,14 @@ static int change_shards(struct change *change, const struct deployment *d) {
   return check_same_shards(change->call, d);
 }
 
-static int change_all(struct change *change) {
+static int change_all(const struct change *change) {
   const struct cli_call *c = change->call;
   struct feed_nodes nodes;
   struct deployment *d;
   if (feed_nodes_init(&nodes, c->word[0])) return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
   int code = cli_result(c, deployment_look(c->word[0], &d));
   if (code == EXIT_OK && !d) code = check_cluster(change, c->word[0]);
-  if (code == EXIT_OK) code = d ? change_shards(change, d) : change_cluster(change, c->word[0]);
+  if (code == EXIT_OK) code = d ? change_shards(change, d) : cli_send(c, change->words);
   deployment_free(d);
   if (code == EXIT_OK) puts("OK");
   return code;
@@ -125,7 +130,7 @@ static int change_all(struct change *change) {
 static int set_rule(struct cli_call *c) {
   const char *prefix = subject_of(c), *regions = c->word[c->count - 1];
   if (!prefix) return EXIT_CONFIG;
-  return change_all(&(struct change){c, WORDS("DW.RESIDENCY", "SET", "PREFIX", prefix, regions), prefix, regions, 0});
+  return change_all(&(struct change){c, WORDS("DW.RESIDENCY", "SET", "PREFIX", prefix, regions), prefix, regions});
 }
 
 static int remove_rule(struct cli_call *c) {

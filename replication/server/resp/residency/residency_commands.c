@@ -2,11 +2,19 @@
  * on a worker thread that is reserved for administrative commands. */
 #include <stdio.h>
 
+#include "engine/shard/shard.h"
 #include "replication/node/residency/residency_calls.h"
 #include "replication/server/resp/admin/runner.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/server_state.h"
 #include "replication/server/status/residency_status.h"
 
-#define COMMON .operators = true, .reply_error = reply_setting, .not_started = "the command was not run"
+/* A shard names the result code, so that `dabbawal residency remove` can go on if only other shards have the entry. */
+static void reply_refusal(struct conn *c, int rc, const struct dw_message *why) {
+  (rc == DW_NOT_FOUND && shard_in_use(c->s->e) ? reply_change : reply_setting)(c, rc, why);
+}
+
+#define COMMON .operators = true, .reply_error = reply_refusal, .not_started = "the command was not run"
 
 static int list(struct admin_call *call) {
   cJSON *o = cJSON_CreateObject();
