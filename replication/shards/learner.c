@@ -7,16 +7,20 @@
 #include "engine/shard/shard.h"
 #include "replication/shards/mover.h"
 #include "replication/shards/peers_state.h"
+#include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
-#define APPLY_WAIT_NS (50 * NS_PER_MS) /* before the store is read again after a change of the map */
+#define DESCRIBE_MS 1000u
+#define APPLY_WAIT_MS 50u /* after a change of the map, before it is read from the store */
 
 struct learner {
   struct shard_peers *shared;
   struct shard_map *own, *other, *trial;
   struct shard_digests digests;
-  uint64_t map_changes, moves, work;
+  uint64_t known_changes; /* shard_changes after the last change that the maps of the others were compared with */
+  uint64_t describe_at_ms;
+  uint64_t moves, work; /* of the mover, when it was last asked */
   uint64_t complaint; /* the hash of the last error that was logged */
 };
 
@@ -36,7 +40,10 @@ static int commit_if_new(struct learner *l, const struct shard_step *step) {
   const struct shard_history history = {engine_cluster_id(e), history_gap_epoch(e)};
   const int rc = shard_map_step(l->trial, step, history, engine_commit_lsn(e) + 1);
   if (rc || memcmp((const uint8_t *)l->trial, (const uint8_t *)l->own, sizeof *l->own) == 0) return rc;
-  if (shard_change(e, step, NULL) == DW_OK) return DW_OK;
+  if (shard_change(e, step, NULL) == DW_OK) {
+    if (shard_changes(e) == l->known_changes + 1) l->known_changes++;
+    return DW_OK;
+  }
   atomic_store(&l->shared->refetch, true);
   return DW_IO;
 }
@@ -83,24 +90,19 @@ static bool is_stalled(struct learner *l) {
 static void describe(struct learner *l) {
   struct shard_peers *shared = l->shared;
   struct poll_reply r = {0};
-  struct buf bytes = {0};
   const struct shard_map *m = l->own;
-  if (shard_map_read(shared->e, l->own) || (m->count && shard_map_encode(m, &bytes))) {
-    buf_free(&bytes);
-    return;
-  }
+  if (shard_map_read(shared->e, l->own)) return;
   shard_digests_fn *update = atomic_load(&shared->digests);
   if (m->count) {
     if (update) update(shared->e, &l->digests);
     r = (struct poll_reply){.deployment = m->deployment,
-                            .map_hash = hash64(bytes.data, bytes.len) | 1,
+                            .hashes = {map_entries_hash(m), map_slots_hash(m)},
                             .served_slots = m->is_confirmed ? shard_map_slots(m, SLOT_OWNED, NULL) : 0,
                             .is_confirmed = m->is_confirmed,
                             .is_archived = m->is_archived};
     memcpy(r.shard, m->shards[m->self].name, sizeof r.shard);
     memcpy(r.digests, l->digests.of, sizeof r.digests);
   }
-  buf_free(&bytes);
   const bool stalled = m->count && is_stalled(l);
   pthread_mutex_lock(&shared->mu);
   shared->stored = r;
@@ -108,22 +110,31 @@ static void describe(struct learner *l) {
   pthread_mutex_unlock(&shared->mu);
 }
 
+/* Returns the milliseconds until its next work. */
+static uint64_t work(struct learner *l) {
+  if (monotonic_ms() >= l->describe_at_ms) {
+    describe(l);
+    announce(l);
+    l->describe_at_ms = monotonic_ms() + DESCRIBE_MS;
+  }
+  const uint64_t before = l->known_changes;
+  learn(l);
+  const uint64_t changes = shard_changes(l->shared->e), now_ms = monotonic_ms();
+  if (changes != l->known_changes) atomic_store(&l->shared->refetch, true); /* an old map may now have an effect */
+  if (changes != before) l->describe_at_ms = least(l->describe_at_ms, now_ms + APPLY_WAIT_MS);
+  l->known_changes = changes;
+  return l->describe_at_ms - least(l->describe_at_ms, now_ms);
+}
+
 void shard_learner_run(void *peers) {
   struct learner l = {.shared = peers};
-  uint64_t wait_ns;
+  uint64_t wait_ms;
   do {
     if (!l.own) l.own = shard_map_create();
     if (!l.other) l.other = shard_map_create();
     if (!l.trial) l.trial = shard_map_create();
-    if (l.own && l.other && l.trial) {
-      describe(&l);
-      learn(&l);
-      announce(&l);
-    }
-    const uint64_t changes = shard_changes(l.shared->e);
-    wait_ns = changes != l.map_changes ? APPLY_WAIT_NS : NS_PER_S;
-    l.map_changes = changes;
-  } while (service_sleep(&l.shared->learner, wait_ns));
+    wait_ms = l.own && l.other && l.trial ? work(&l) : DESCRIBE_MS;
+  } while (service_sleep(&l.shared->learner, wait_ms * NS_PER_MS));
   free(l.own);
   free(l.other);
   free(l.trial);

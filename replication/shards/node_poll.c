@@ -22,7 +22,7 @@ void node_poll_close(struct node_poll *p) {
   if (p->is_open) link_socket_close(&p->socket);
   p->is_open = false;
   p->awaits = AWAITS_NOTHING;
-  p->fetched_hash = 0;
+  p->fetched = (struct map_hashes){0};
 }
 
 struct pollfd node_poll_descriptor(const struct node_poll *p) {
@@ -78,9 +78,10 @@ static int take_report(struct node_poll *p, struct poll_step *s, const struct sc
   p->has_left = false;
   p->failures = 0;
   s->has_news = true;
-  if (r.map_hash == p->fetched_hash || s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP)) return DW_OK;
+  const bool has_new_entries = r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash;
+  if ((!has_new_entries && r.hashes.slots == p->fetched.slots) || s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP)) return DW_OK;
   p->awaits = AWAITS_MAP;
-  p->fetched_hash = r.map_hash;
+  p->fetched = r.hashes;
   return send_request(p, "DW.SHARD MAP\r\n", s->now_ms);
 }
 
@@ -92,7 +93,7 @@ static int take_error(struct node_poll *p, struct poll_step *s, dw_bytes text) {
   if (p->is_refused || p->awaits == AWAITS_LOGIN) return dw_fail(DW_IO, "%s", line);
   if (p->awaits == AWAITS_REPORT) note_failure(p, s, line);
   p->awaits = AWAITS_NOTHING;
-  p->fetched_hash = 0;
+  p->fetched = (struct map_hashes){0};
   return DW_OK;
 }
 

@@ -10,6 +10,28 @@
 
 const char *const shard_digest_names[SHARD_DIGESTS] = {"users", "policies", "residency", "functions"};
 
+uint64_t map_entries_hash(const struct shard_map *m) {
+  uint64_t sum = 0;
+  for (const struct shard_entry *e = m->shards; e < m->shards + m->count; e++) {
+    char text[SHARD_NAME_BYTES + DW_LINK_REMOTES_BYTES + 100], cluster[33];
+    hash128_hex(&e->history.cluster_id, cluster);
+    const int n = snprintf(text, sizeof text, "%s %s %s %" PRIu64 " %" PRIu32 " %" PRIu32 " %d", e->name, e->addresses,
+                           cluster, e->history.gap_epoch, e->incarnation, e->revision, e->is_removed);
+    sum += hash64(text, (size_t)n);
+  }
+  return sum | 1;
+}
+
+uint64_t map_slots_hash(const struct shard_map *m) {
+  uint64_t sum = hash64((const bool[]){m->is_confirmed, m->is_archived}, 2 * sizeof(bool));
+  for (uint32_t slot = 0, before = 0; slot < SLOT_COUNT; slot++) {
+    const uint32_t generation = m->slots[slot].state == SLOT_OWNED ? m->slots[slot].generation : 0;
+    if (generation != before) sum += hash64((const uint32_t[]){slot, generation}, 2 * sizeof slot);
+    before = generation;
+  }
+  return sum | 1;
+}
+
 int poll_reply_format(const struct poll_reply *r, struct buf *out) {
   char text[1024], cluster[33], deployment[33];
   hash128_hex(&r->cluster_id, cluster);
@@ -17,10 +39,10 @@ int poll_reply_format(const struct poll_reply *r, struct buf *out) {
   size_t n = (size_t)snprintf(
       text, sizeof text,
       "# Poll\nnode_id:%" PRIu64 "\nepoch:%" PRIu64 "\napplied_lsn:%" PRIu64 "\ncluster:%s\nis_primary:%d\n"
-      "is_connected:%d\nis_delayed:%d\naddress:%s\nprimary:%s\ndeployment:%s\nshard:%s\nmap_hash:%" PRIu64 "\n"
+      "is_connected:%d\nis_delayed:%d\naddress:%s\nprimary:%s\ndeployment:%s\nshard:%s\nentries_hash:%" PRIu64 "\nslots_hash:%" PRIu64 "\n"
       "served_slots:%" PRIu64 "\nis_confirmed:%d\nis_archived:%d\n",
       r->node_id, r->epoch, r->applied_lsn, cluster, r->is_primary, r->is_connected, r->is_delayed, r->address,
-      r->primary, deployment, r->shard, r->map_hash, r->served_slots, r->is_confirmed, r->is_archived);
+      r->primary, deployment, r->shard, r->hashes.entries, r->hashes.slots, r->served_slots, r->is_confirmed, r->is_archived);
   for (unsigned i = 0; i < SHARD_DIGESTS; i++)
     n += (size_t)snprintf(text + n, sizeof text - n, "%s:%" PRIu64 "\n", shard_digest_names[i], r->digests[i]);
   return buf_append(out, text, n);
@@ -53,7 +75,7 @@ bool poll_reply_parse(dw_bytes text, struct poll_reply *r) {
   r->is_delayed = node_info_number(text, "is_delayed");
   parse_address(text, "address", r->address);
   parse_address(text, "primary", r->primary);
-  r->map_hash = node_info_number(text, "map_hash");
+  r->hashes = (struct map_hashes){node_info_number(text, "entries_hash"), node_info_number(text, "slots_hash")};
   r->served_slots = least(node_info_number(text, "served_slots"), SLOT_COUNT);
   r->is_confirmed = node_info_number(text, "is_confirmed");
   r->is_archived = node_info_number(text, "is_archived");

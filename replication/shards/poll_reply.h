@@ -8,6 +8,14 @@
 #define SHARD_DIGESTS 4u /* one for each DW_DIFFERENT_* flag, in the order of their bits */
 extern const char *const shard_digest_names[SHARD_DIGESTS];
 
+/* Hashes of the two parts of a map from which another shard can learn. They are never 0. */
+struct map_hashes {
+  uint64_t entries; /* equal for maps with the same entries, in any order */
+  uint64_t slots;   /* of the slots that the shard owns, and whether it is confirmed and archived */
+};
+uint64_t map_entries_hash(const struct shard_map *);
+uint64_t map_slots_hash(const struct shard_map *);
+
 struct poll_reply {
   uint64_t node_id, epoch;
   dw_lsn applied_lsn;
@@ -20,7 +28,7 @@ struct poll_reply {
   /* From its applied map. */
   struct hash128 deployment;
   char shard[SHARD_NAME_BYTES];
-  uint64_t map_hash; /* of the reply to DW.SHARD MAP */
+  struct map_hashes hashes;
   uint64_t served_slots;
   bool is_confirmed, is_archived;
 

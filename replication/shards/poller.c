@@ -16,6 +16,8 @@
 #define ANNOUNCE_MS 2000u  /* for which new addresses must stay the same */
 #define UNSERVED_MS 4000u  /* for which a lack of slots must stay the same, because the reports differ in age */
 #define REMOVED_MS 600000u /* after which an unreachable shard that is removed is no longer polled */
+/* Each wake-up looks at all nodes. A pause of a millisecond for this many nodes lets it handle many replies. */
+#define BATCH_NODES 16u
 
 struct watched_shard {
   struct shard_entry entry;
@@ -30,7 +32,7 @@ struct watched_shard {
 struct poller {
   struct shard_peers *shared;
   struct shard_map *map;
-  uint64_t map_changes;
+  uint64_t map_changes, entries_hash;
   struct shard_login login;
   struct watched_shard *shards; /* as many as the map has */
   size_t count;
@@ -87,7 +89,6 @@ static void take_over(struct watched_shard *w, struct watched_shard *old, bool s
       w->results[i] = old->results[k];
       w->polls[i] = old->polls[k];
       w->polls[i].result = &w->results[i];
-      w->polls[i].fetched_hash = 0; /* its map may change the new one */
       old->polls[k] = (struct node_poll){0};
       break;
     }
@@ -104,6 +105,7 @@ static void follow_map(struct poller *p) {
   const uint64_t changes = shard_changes(shared->e);
   if (changes == p->map_changes) return;
   shard_map_copy(shared->e, p->map);
+  p->entries_hash = map_entries_hash(p->map);
   const struct shard_login *login = &p->map->login;
   const bool same_login = !strcmp(login->user, p->login.user) && !strcmp(login->credentials, p->login.credentials);
   size_t count = p->map->count, fds_n = 1;
@@ -262,7 +264,7 @@ static void pass_to_learner(struct shard_peers *shared, struct node_poll *poll, 
   pthread_mutex_unlock(&shared->mu);
   if (!fits) {
     buf_free(map);
-    poll->fetched_hash = 0;
+    poll->fetched = (struct map_hashes){0};
   }
   *map = (struct buf){0};
   service_wake(&shared->learner);
@@ -274,13 +276,13 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
   const bool is_own = index == p->map->self, is_missed = !w->state.view.is_reachable && !w->entry.is_removed;
   struct poll_step step = {.e = p->shared->e,
                            .map = p->map,
-                           .entry = &w->entry,
+                           .entry = &w->entry, .entries_hash = p->entries_hash,
                            .now_ms = p->now_ms,
                            .round_ms = is_missed ? p->tick_ms : p->round_ms};
   if (p->is_primary && !is_own) step.fetch = w->state.view.is_reachable ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP;
   for (size_t i = 0; i < w->count; i++) {
     struct node_poll *poll = &w->polls[i];
-    if (refetch) poll->fetched_hash = 0;
+    if (refetch) poll->fetched = (struct map_hashes){0};
     if (is_own ? w->is_polled : !w->is_gone) {
       node_poll_step(poll, &step, fds[i].revents != 0);
     } else {
@@ -329,6 +331,7 @@ void shard_poller_run(void *peers) {
     p->map_changes = UINT64_MAX;
     while (!atomic_load(&shared->stopping)) {
       const uint64_t wait_ms = pump(p);
+      if (p->fds_n >= BATCH_NODES) sleep_ms(p->fds_n / BATCH_NODES);
       struct pollfd only_wake, *fds = p->fds ? p->fds : &only_wake;
       eventfd_t wakes;
       fds[0] = (struct pollfd){.fd = wake_fd, .events = POLLIN};

@@ -472,7 +472,8 @@ class Clusters(Case):
 
     def test_a_shard_says_where_a_key_belongs(self):
         first, second = address(), address()
-        with (d.Server(f"{self.root}/a", resp=first) as a, d.Server(f"{self.root}/b", resp=second) as b,
+        with (d.Server(f"{self.root}/a", listen=address(), resp=first) as a,
+              d.Server(f"{self.root}/b", listen=address(), resp=second) as b,
               Client(int(first.rpartition(":")[2])) as to_a, Client(int(second.rpartition(":")[2])) as to_b):
             self.assertEqual((d.key_slot("{foo}bar"), d.key_slot(b""), b.shard_list()), (12182, 0, []))
             self.assertRaises(d.NotFound, b.shard_status_get)
