@@ -503,7 +503,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: this shard is unconfirmed, or no shard serves some slots."
           action: Run dabbawal doctor on this shard. It says whether to confirm a shard or to claim the slots.
-          runbook: docs/guides/sharding.md
+          runbook: docs/guides/shard-recovery.md
 
       - alert: DabbawalShardUnreachable
         expr: min by (cluster, peer_shard) (dabbawal_shard_peer_reachable) == 0
@@ -512,7 +512,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: a node cannot reach the shard {{ $labels.peer_shard }}, so its redirects may be out of date."
           action: dabbawal status shows the reason. Check that shard, the network and the node's credentials.
-          runbook: docs/guides/sharding.md
+          runbook: docs/guides/shard-recovery.md#troubleshooting
 
       - alert: DabbawalMoveStalled
         expr: max by (cluster) (dabbawal_shard_move_stalled_seconds) > 600
@@ -521,7 +521,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the move of slots to this shard has made no progress for 10 minutes."
           action: dabbawal shard status shows the reason. The move continues by itself once the cause is fixed.
-          runbook: docs/guides/sharding.md
+          runbook: docs/guides/shard-recovery.md#troubleshooting
 
   - name: dabbawal-security
     rules:

@@ -21,7 +21,7 @@ struct learner {
   uint64_t known_changes; /* shard_changes after the last change that the maps of the others were compared with */
   uint64_t describe_at_ms;
   uint64_t moves, work; /* of the mover, when it was last asked */
-  uint64_t complaint; /* the hash of the last error that was logged */
+  uint64_t complaint;   /* the hash of the last error that was logged */
 };
 
 static void complain(struct learner *l, const char *what) {

@@ -79,7 +79,9 @@ static int take_report(struct node_poll *p, struct poll_step *s, const struct sc
   p->failures = 0;
   s->has_news = true;
   const bool has_new_entries = r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash;
-  if ((!has_new_entries && r.hashes.slots == p->fetched.slots) || s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP)) return DW_OK;
+  if ((!has_new_entries && r.hashes.slots == p->fetched.slots) ||
+      s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP))
+    return DW_OK;
   p->awaits = AWAITS_MAP;
   p->fetched = r.hashes;
   return send_request(p, "DW.SHARD MAP\r\n", s->now_ms);

@@ -12,7 +12,7 @@
 struct node_poll {
   struct poll_result *result; /* borrowed; it has the address */
   bool has_left;              /* the node has answered that it is not this shard */
-  struct map_hashes fetched; /* of its last map; zero it to get the map again */
+  struct map_hashes fetched;  /* of its last map; zero it to get the map again */
   /* The rest is private. */
   bool is_open, is_refused;
   enum { AWAITS_NOTHING, AWAITS_LOGIN, AWAITS_REPORT, AWAITS_MAP } awaits;
@@ -26,7 +26,7 @@ struct poll_step {
   dw_engine *e;
   const struct shard_map *map;     /* this node's */
   const struct shard_entry *entry; /* of the shard that the node should belong to */
-  uint64_t entries_hash; /* of `map` */
+  uint64_t entries_hash;           /* of `map` */
   uint64_t now_ms;
   uint64_t round_ms; /* a node that was last asked before this time is asked again */
   enum { FETCH_NO_MAP, FETCH_PRIMARYS_MAP, FETCH_ANY_MAP } fetch;

@@ -276,7 +276,8 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
   const bool is_own = index == p->map->self, is_missed = !w->state.view.is_reachable && !w->entry.is_removed;
   struct poll_step step = {.e = p->shared->e,
                            .map = p->map,
-                           .entry = &w->entry, .entries_hash = p->entries_hash,
+                           .entry = &w->entry,
+                           .entries_hash = p->entries_hash,
                            .now_ms = p->now_ms,
                            .round_ms = is_missed ? p->tick_ms : p->round_ms};
   if (p->is_primary && !is_own) step.fetch = w->state.view.is_reachable ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP;

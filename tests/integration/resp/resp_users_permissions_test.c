@@ -46,7 +46,7 @@ static void check_open(const char *name, const char *sub, unsigned asks) {
   static const char any_user[] =
       " ping echo time select multi exec discard unwatch wait dw.lsn dw.read dw.readpoint dw.mode dw.wait info role "
       "cluster| asking readonly"
-      " readwrite unsubscribe punsubscribe sunsubscribe dw.bulk dw.policy|reads dw.prepared"
+      " readwrite unsubscribe punsubscribe sunsubscribe dw.bulk dw.policy|reads dw.prepared dw.shard|map dw.shard|poll"
       " command| sentinel| module|list acl|whoami acl|cat client|getname"
       " client|getredir client|id client|info client|no-evict client|no-touch client|reply client|setinfo "
       "client|setname"
@@ -351,7 +351,8 @@ START_TEST(test_every_command_can_be_denied_and_older_releases_refuse_it_too) {
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct cmd_spec *s = resp_command(i);
     if (!s->subs && !(s->rights & (ANYBODY | NEVER_DENIED))) check_denial(app, s, NULL);
-    for (size_t k = 0; s->subs && k < s->subs->count; k++) check_denial(app, s, &s->subs->at[k]);
+    for (size_t k = 0; s->subs && k < s->subs->count; k++)
+      if (!(s->subs->at[k].rights & NEVER_DENIED)) check_denial(app, s, &s->subs->at[k]);
   }
   ANSWERS(fd, OK, "ACL SETUSER app +@all -@dangerous");
   ck_assert(user_has(app_of_older_release(), PERM_WRITE));

@@ -53,8 +53,7 @@ def a_failover_is_noticed_while_another_shard_is_frozen(processes):
     for node in a.nodes:
         view = a.await_view("the failover", b, lambda v: v["primary"] == new.address and v["reachable"] and v["followers"] == 1, node)
         assert view["primary_node"] == new.status()["node_id"], view
-    finding = a.primary.await_finding("shard-unreachable")
-    says(finding["what"], "the shard frozen", f"{frozen.addresses}: the node does not answer")
+    a.await_view("the silence", frozen, lambda v: v["unreachable_ms"] and v["error"] == f"{frozen.addresses}: the node does not answer")
     says(dabbawal("status", a.primary.resp), f"shard frozen: 0 slots, primary {frozen.addresses}, 0 followers, UNREACHABLE")
     assert a.primary.metric("shards_reachable") == [2] and a.primary.metric("shard_peer_reachable", 'peer_shard="frozen"') == [0]
     assert old.address.encode() in b.map()  # a node that is merely down stays in the entry
@@ -65,16 +64,15 @@ def a_failover_is_noticed_while_another_shard_is_frozen(processes):
 def news_spread_without_an_operator(processes):
     shards = Shards(processes)
     a, b = shards.start("a", "b")
-    c = shards.cluster("c")
+    late, c = Node(processes, "a2", follows=a.primary).start(), shards.cluster("c")
     c.call("DW.SHARD", "JOIN", "c", c.addresses, a.map())
     a.call("DW.SHARD", "LEARN", c.map())
-    late = Node(processes, "a2", follows=a.primary).start()
+    shards.plan("0-99", c)
     b.await_view("the new shard", c, lambda v: v["epoch"])
     b.await_view("the new follower", a, lambda v: v["followers"] == 1)
     late_id = late.status()["node_id"]
     late.stop()
     await_("the node to be forgotten", lambda: "ERR" not in str(a.ask("DW.FORGET", late_id)))
-    shards.plan("0-99", c)
     b.await_view("the move", c, lambda v: v["slots"] == 100)
     await_("the node to leave the entry", lambda: late.address.encode() not in b.map())
     shards.await_cleanup()

@@ -39,8 +39,8 @@ static const char *primary_of(const cJSON *shard) {
   return field_is_address(field_text(shard, "primary")) ? field_text(shard, "primary") : "";
 }
 
-/* @finding shard-unconfirmed (critical): This [shard](docs/guides/sharding.md) was restored, copied or promoted by
- *   force, and serves no slot until it is confirmed.
+/* @finding shard-unconfirmed (critical): This [shard](docs/guides/shard-recovery.md) was restored, copied or promoted
+ * by force, and serves no slot until it is confirmed.
  * @finding shard-replaced (critical): Another cluster runs under this shard's name, so this one serves no slot. */
 static void look_at_confirmation(const struct look *l) {
   const char *name = field_text(l->sharding, "name");
@@ -63,7 +63,8 @@ static bool is_unconfirmed(const cJSON *shard) {
   return field_false(shard, "confirmed");
 }
 
-/* @finding slots-unserved (critical): No shard serves some slots, so commands on their keys fail. */
+/* @finding slots-unserved (critical): [No shard serves some
+ * slots](docs/guides/shard-recovery.md#slots-without-an-owner), so commands on their keys fail. */
 static void look_at_slots(const struct look *l) {
   const double unserved = field_number(l->sharding, "unserved_slots");
   if (!(unserved > 0)) return;
@@ -165,7 +166,8 @@ static void look_at_settings(const struct look *l) {
       findings_add(l->all, "shards-differ", FINDING_WARNING, "", "The shards %.32s and %.32s differ in their %s",
                    field_text(l->sharding, "name"), field_text(m.first, "name"), differences);
   if (m.count > 1) sentences_add(f->what, "In all, %u shards differ from this one", m.count);
-  sentences_add(f->advice, "Apply the same settings to all shards, or a key behaves differently after it has moved");
+  sentences_add(f->advice, "Apply the same settings to all shards, or a key behaves differently after it has moved. "
+                           "`dabbawal user` and `dabbawal policy` do that with --all-shards");
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
 }
 
