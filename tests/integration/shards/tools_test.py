@@ -14,6 +14,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from beside_redis import Redis
 from nodes import Node, dabbawal, encode, tool
+from processes import PATIENCE_S, await_
 from replays import relay_to
 from scenes import add_user, play, says
 from shard_cluster import Shard, Shards, key_in, key_slot
@@ -199,6 +200,7 @@ def restores_before_during_and_after_a_move(processes):
     for shard in shards:
         shard.primary.await_archived()
     says(dabbawal("archive", "verify", url), cluster_id(a), cluster_id(b))
+    dabbawal("archive", "drill", url, "--cluster", cluster_id(b))
 
     # Shard a had a part of the moving keys at that time, but did not serve them.
     keys = "restore", url, "--keys", "key:", "--delete-newer", "--to-time", times["during"], "--into"
@@ -266,18 +268,40 @@ def the_tools_of_one_cluster_know_of_moves(processes):
     says(dabbawal("feed", b.addresses, "--snapshot", "--to", f"redis://{redis.address}", code=1), "cannot keep Redis up to date")
     says(dabbawal("drill", "failover", old.address, "--hold", "0s"), "PASSED")
 
+    def copied_keys():
+        return dabbawal("wal", "dump", old.dir, code=None).count("(copied from another shard)")
+
+    # A part of a copy is lost with the old primary, and must not be replayed.
+    fill(old.address, "v" * 20_000)
+    shards.plan(MOVING, a, rate=300_000)
+    await_("the start of the copy", copied_keys)
     new.stop()
+    shared = copied_keys()
+    await_("more of the copy", lambda: copied_keys() > shared)
     old.call("INCR", key_in(5))
     old.kill()
     dabbawal("promote", new.start().address, "--force")
     a.rejoin(old)
     dabbawal("shard", "confirm", new.address)
+    a.call("DW.SHARD", "CANCEL", MOVING)
     file = next(pathlib.Path(old.dir).glob("diverged/*.blocks"))
     shards.move(5, b)
     says(dabbawal("diverged", "replay", file, "--to", new.address, code=1), "slots of other shards: 5", "nothing was written")
     shards.move(5, a)
-    dabbawal("diverged", "replay", file, "--to", new.address)
+    says(dabbawal("diverged", "replay", file, "--to", new.address), "1 keys written, 0 already the same, 0 skipped")
     assert new.call("GET", key_in(5)) == "1"
+
+
+def a_feed_to_redis_stops_when_keys_move_away(processes):
+    shards, redis = Shards(processes, "--durability=os"), Redis(processes).start()
+    a = shards.cluster("a")
+    fill(a.addresses)
+    feed = processes.run("feed", "dabbawal", "feed", a.addresses, "--snapshot", "--to", f"redis://{redis.address}")
+    await_("the snapshot", lambda: redis.call("DBSIZE") > len(KEYS))
+    shards.enroll(a)
+    shards.move(HIGH, shards.add("b"))
+    assert feed.wait(PATIENCE_S) == 1 and redis.call("DBSIZE") > len(KEYS)
+    says(pathlib.Path("feed.log").read_text(), "cannot keep Redis up to date")
 
 
 def a_user_with_few_commands_needs_no_new_one(node):
@@ -289,4 +313,5 @@ def a_user_with_few_commands_needs_no_new_one(node):
 
 play(load_takes_every_format, load_refuses_what_shards_cannot_do, load_keeps_the_order_of_each_key_during_a_move,
      export_and_diff_see_each_key_once, backups_cover_every_slot, restores_before_during_and_after_a_move, restored_keys_fit_a_shard,
-     restored_keys_respect_the_erasures_of_all_shards, the_tools_of_one_cluster_know_of_moves, a_user_with_few_commands_needs_no_new_one)
+     restored_keys_respect_the_erasures_of_all_shards, the_tools_of_one_cluster_know_of_moves,
+     a_feed_to_redis_stops_when_keys_move_away, a_user_with_few_commands_needs_no_new_one)
