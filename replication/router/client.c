@@ -38,20 +38,27 @@ static uint64_t next_client_id(struct router *r) {
   return r->last_client_id = ROUTED_ID_MIN + (start >> 12);
 }
 
+struct client *client_create(struct router *r, uint64_t id) {
+  struct client *c = malloc(sizeof *c);
+  if (!c) return NULL;
+  *c =
+      (struct client){.router = r, .outer = c, .id = id, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE};
+  if (r->v.primary != NO_NODE) c->gap_epoch = r->v.nodes[r->v.primary].gap_epoch;
+  c->idle_link_ms = r->v.now_ms + IDLE_LINK_PAUSE_MS;
+  resp_parser_init(&c->parser);
+  LIST_INSERT_HEAD(&r->clients, c, all);
+  return c;
+}
+
 void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
   struct router *r = arg;
-  struct client *c = malloc(sizeof *c);
+  struct client *c = client_create(r, next_client_id(r));
   if (!c) {
     conn_close(conn);
     return;
   }
-  *c = (struct client){.router = r, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE};
-  if (r->v.primary != NO_NODE) c->gap_epoch = r->v.nodes[r->v.primary].gap_epoch;
-  c->id = next_client_id(r);
-  c->idle_link_ms = r->v.now_ms + IDLE_LINK_PAUSE_MS;
   snprintf(c->peer, sizeof c->peer, "%s", peer);
-  resp_parser_init(&c->parser);
-  LIST_INSERT_HEAD(&r->clients, c, all);
+  c->is_accepted = true;
   wire_accept(&c->wire, conn, peer, r->opt.client_tls);
   if (++r->v.clients > r->opt.max_clients) { /* as on a node, the error answers the first command */
     wire_command(&c->wire, "-ERR max number of clients reached");
@@ -73,7 +80,7 @@ static void client_free(struct client *c) {
   buf_free(&c->named_scripts.digests);
   buf_free(&c->blocking.ids);
   read_policies_free(&c->policies);
-  c->router->v.clients--;
+  c->router->v.clients -= c->is_accepted;
   c->router->v.memory_bytes -= c->memory;
   LIST_REMOVE(c, all);
   free(c->queue);
@@ -83,7 +90,7 @@ static void client_free(struct client *c) {
 /* True if the client must read some replies before the router takes more requests or replies. The two buffers for
  * replies can each grow to 1.5 times this limit. */
 static bool held_back(const struct client *c) {
-  return wire_unsent(&c->wire) > c->router->opt.client_memory / 8;
+  return c->lane ? lane_is_held_back(c) : wire_unsent(&c->wire) > c->router->opt.client_memory / 8;
 }
 
 /* The limit for a client's unanswered requests, and also for its unparsed input while requests wait. */
@@ -117,12 +124,16 @@ static int replace_input(struct client *c, size_t size, const void *bytes, size_
   return DW_OK;
 }
 
-int client_command(struct client *c, const struct resp_parser *parser, size_t at, struct cmd *cmd) {
+int client_words(struct client *c, const struct resp_parser *parser, const uint8_t *command, struct cmd *cmd) {
   const size_t argc = parser->argc;
   if (buf_reserve(&c->words, (argc + 1) * (sizeof(uint8_t *) + sizeof(size_t)))) return DW_NO_MEMORY;
   *cmd = (struct cmd){argc, (const uint8_t **)c->words.data, (size_t *)(c->words.data + argc * sizeof(uint8_t *))};
-  for (size_t i = 0; i < argc; i++) cmd->argv[i] = resp_arg_at(parser, c->wire.in.data + at, i, &cmd->argl[i]);
+  for (size_t i = 0; i < argc; i++) cmd->argv[i] = resp_arg_at(parser, command, i, &cmd->argl[i]);
   return DW_OK;
+}
+
+int client_command(struct client *c, const struct resp_parser *parser, size_t at, struct cmd *cmd) {
+  return client_words(c, parser, c->wire.in.data + at, cmd);
 }
 
 /* DW.ONCE needs commands in the form of arrays. All complete commands are rewritten at once, because moving the rest
@@ -200,13 +211,18 @@ static int take_command(struct client *c, size_t size) {
   struct request *q = request_at(c, c->tail);
   request_classify(c, &cmd, q);
   const bool is_read = q->reads && q->effect == NO_EFFECT;
-  if (is_read && needs_policies(c)) return insert_policy_request(c);
-  c->router->v.reads += is_read;
+  if (is_read && needs_policies(c) && !c->front) return insert_policy_request(c);
+  q->size = size;
+  if (c->front) front_classify(&cmd, q);
+  if (c->lane) {
+    lane_classify(c, q);
+  } else {
+    c->router->v.reads += is_read;
+    c->router->v.writes += q->attempts.changes;
+  }
   c->router->v.weakened_reads += q->weakened;
-  c->router->v.writes += q->attempts.changes;
   c->tail++;
   c->parsed.replies = q->replies;
-  q->size = size;
   c->tail_at += size;
   return DW_OK;
 }
@@ -259,6 +275,7 @@ bool client_parse_again(struct client *c, enum replies replies) {
   c->parsed.multi_refused = true;
   c->parsed.watching = c->watching;
   c->parsed.replies = replies;
+  if (c->lane) lane_parse_again(c);
   return true;
 }
 
@@ -273,7 +290,7 @@ static void drop_answered_input(struct client *c) {
 
 /* ---- memory ---------------------------------------------------------------------------------------- */
 
-static void count_memory(struct client *c) {
+size_t client_memory(const struct client *c) {
   size_t bytes = sizeof *c + wire_memory(&c->wire) + c->multi.cap + c->words.cap + c->policies.bytes +
                  c->capacity * sizeof *c->queue + c->parser.cap * sizeof *c->parser.args;
   bytes += c->named_scripts.digests.cap + c->blocking.ids.cap;
@@ -281,6 +298,12 @@ static void count_memory(struct client *c) {
   for (uint64_t rest = c->linked; rest; rest &= rest - 1)
     bytes += sizeof(struct link) + wire_memory(&c->links[__builtin_ctzll(rest)]->wire);
   if (c->subscriptions) bytes += subscriptions_memory(c);
+  return c->front ? bytes + front_memory(c) : bytes;
+}
+
+/* The memory of a lane counts for its front. */
+static void count_memory(struct client *c) {
+  const size_t bytes = c->lane ? 0 : client_memory(c);
   c->router->v.memory_bytes += bytes - c->memory;
   c->memory = bytes;
 }
@@ -292,6 +315,7 @@ static void evict(struct client *c, const char *option) {
   r->v.memory_closes++;
   client_end(c, "OOM the router closed this connection, which used too much memory. Unanswered writes are in doubt");
   wire_flush(&c->wire);
+  front_close(c);
   forward_close_links(c, NO_NODE);
   subscriptions_close(c);
   wire_close(&c->wire);
@@ -320,7 +344,7 @@ static void wait_for_client(struct client *c) {
   c->unsent = wire_unsent(&c->wire);
   c->heard_ms = now_ms;
   c->waiting_ms = 0;
-  if (now_ms - c->held_since_ms > c->router->opt.timeout_ms)
+  if (now_ms - c->held_since_ms > c->router->opt.timeout_ms && !c->lane)
     evict(c, "an eighth of --client-memory, and are not being read");
 }
 
@@ -330,11 +354,12 @@ static void serve(struct client *c) {
   if (c->subscriptions) subscriptions_run(c);
   const size_t first = c->head;
   forward_receive(c);
+  if (client_must_become_front(c) && !c->closing && front_may_begin(c)) front_begin(c);
   size_t answered;
   do { /* the router's own answers make room for more requests */
     answered = c->head;
     if (!c->closing) parse_requests(c);
-    forward_send(c);
+    (c->front ? front_run : forward_send)(c);
   } while (c->head != answered && !c->closing);
   if (c->subscriptions && c->head != first) client_wake(c); /* messages may have waited for those replies */
   if (c->publisher && c->head == c->tail) publishes_release_id(c);
@@ -342,8 +367,9 @@ static void serve(struct client *c) {
   drop_answered_input(c);
   const bool was_held = held_back(c), had_ended = client_input_ended(c);
   wire_flush(&c->wire);
-  if (client_input_ended(c) && !wire_can_send(&c->wire)) wire_drop_unsent(&c->wire);
-  if (c->wire.out_of_memory || (had_ended && !was_held && c->head == c->tail && !c->pinned)) client_end(c, NULL);
+  if (c->wire.error[0] && !wire_can_send(&c->wire)) wire_drop_unsent(&c->wire);
+  if (c->wire.out_of_memory || (had_ended && !was_held && c->head == c->tail && !c->pinned && !c->lane))
+    client_end(c, NULL);
   const bool held = held_back(c), waits = c->head != c->tail || c->pinned || held;
   if (had_ended != client_input_ended(c) || was_held != held) client_wake(c);
   if (!held) c->held_since_ms = 0;
@@ -353,7 +379,10 @@ static void serve(struct client *c) {
     wire_read(&c->links[node]->wire, !held || node != c->node);
   }
   wire_read(&c->wire, !waits || c->wire.in.len - c->tail_at < window_bytes(c));
-  limit_memory(c);
+  if (c->lane)
+    client_wake(c->outer);
+  else
+    limit_memory(c);
 }
 
 void clients_run(struct router *r) {
@@ -364,8 +393,13 @@ void clients_run(struct router *r) {
       serve(c);
       continue;
     }
+    front_close(c);
     forward_close_links(c, NO_NODE);
     subscriptions_close(c);
+    if (c->lane) { /* its front has yet to take its last replies */
+      client_wake(c->outer);
+      continue;
+    }
     wire_read(&c->wire, false);
     wire_flush(&c->wire);
     if (!wire_can_send(&c->wire) || !wire_unsent(&c->wire) || r->v.now_ms - c->closing_ms > r->opt.timeout_ms)
@@ -400,7 +434,14 @@ void clients_forget_cluster(struct router *r) {
   }
 }
 
+void clients_wake_all(struct router *r) {
+  struct client *c;
+  LIST_FOREACH(c, &r->clients, all) client_wake(c);
+}
+
 void clients_stop(struct router *r) {
+  struct client *front;
+  LIST_FOREACH(front, &r->clients, all) front_close(front);
   scan_positions_free(&r->scans);
   r->dirty = NULL;
   for (struct client *c = LIST_FIRST(&r->clients), *next; c; c = next) {

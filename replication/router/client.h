@@ -9,7 +9,8 @@
  *   request.c          classifies a command, and tracks the session state that its reply changes
  *   forward_send.c     chooses a node, and sends and repeats requests
  *   forward_receive.c  relays replies, and notices failures
- *   forward_links.c    gives up links */
+ *   forward_links.c    gives up links
+ *   shards/            divides the requests among the shards, if there are any */
 #ifndef DW_ROUTER_CLIENT_H
 #define DW_ROUTER_CLIENT_H
 
@@ -20,6 +21,7 @@
 #include "replication/router/repeats/write_groups.h"
 #include "replication/router/router.h"
 #include "replication/router/pubsub/subscriptions.h"
+#include "replication/router/shards/front.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
 
@@ -107,7 +109,9 @@ struct request {
   size_t after; /* it is not sent until `head` has reached this index */
   struct group_member group;
   dw_token token;
-  unsigned prefix; /* the number of replies to the router's own commands that come before this request's reply */
+  unsigned prefix;        /* the number of replies to the router's own commands that come before this request's reply */
+  struct shard_plan plan; /* with shards */
+  struct part *parts;     /* in a front */
 };
 
 struct link {
@@ -131,10 +135,15 @@ struct link {
 
 struct client {
   struct router *router;
+  struct front *front;  /* NULL unless it is a front; see shards/front.h */
+  struct lane *lane;    /* NULL unless it is a lane */
+  struct client *outer; /* the client that has the connection: a lane's front, and otherwise this one */
+  bool is_redirected;   /* a shard has refused its request before it became a front */
   LIST_ENTRY(client) all;
   LIST_ENTRY(client) readers;
   bool awaits_point; /* it is in that list */
   struct client *next_dirty;
+  bool is_accepted; /* it has had a connection of its own */
   bool dirty, closing, pinned;
   bool leaves;        /* the router closes the connection once all requests are answered */
   uint64_t gap_epoch; /* of the primary when the client connected; the node checks prepares against it */
@@ -219,12 +228,20 @@ static inline bool client_tracks(const struct client *c) {
 
 /* True if the client has closed the connection or its sending side. The commands that it has sent still run. */
 static inline bool client_input_ended(const struct client *c) {
-  return c->wire.error[0];
+  return c->outer->wire.error[0];
+}
+
+static inline bool client_must_become_front(const struct client *c) {
+  return c->router->is_sharded && !c->front && !c->lane;
 }
 
 /* client.c */
+struct client *client_create(struct router *, uint64_t id); /* without a connection; NULL: out of memory */
+size_t client_memory(const struct client *);
 /* Describes the command that the parser has found at offset `at` of the input. Valid until the next call. */
 int client_command(struct client *, const struct resp_parser *, size_t at, struct cmd *);
+int client_words(struct client *, const struct resp_parser *, const uint8_t *command,
+                 struct cmd *); /* from any bytes */
 /* After a refused MULTI, the requests behind it must be classified again, because they are not queued. Returns false
  * if that is too late. `replies` is the mode after the MULTI. */
 bool client_parse_again(struct client *, enum replies replies);
@@ -235,6 +252,8 @@ void client_end(struct client *, const char *error);
 /* request.c */
 void request_classify(struct client *, const struct cmd *, struct request *);
 void request_answer_locally(struct client *);
+/* Gives a lane the settings of its front. If they differ, the lane must have no request that a client awaits. */
+void request_copy_session(struct client *lane, const struct client *front);
 /* Sends the reply to the first request and removes that request. `from_node` is false for the router's own errors. */
 void request_finish(struct client *, const void *reply, size_t n, bool from_node);
 

@@ -51,6 +51,7 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
   c->sampled = true;
   /* This reply may show writes that were acknowledged after the reads behind it arrived. */
   if (c->on_primary || q->blocks) c->min_ticket = read_point_ticket(&r->v.point);
+  if (c->lane && reply[0] == '-' && lane_take_error(c, reply, n)) return;
   r->v.nodes[c->node].reads += q->reads && q->effect == NO_EFFECT;
   /* The node refuses such a prepare until the client connects again. */
   c->leaves |= q->prepares && starts_with(reply, n, "-CONFLICT ") && c->gap_epoch != r->v.nodes[c->node].gap_epoch;
@@ -71,7 +72,12 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
     return;
   }
   if (q->wrap && q->attempts.maybe_done && c->links[c->node]->repeating && !c->committed &&
-      starts_with(reply, n, "-CONFLICT ")) { /* DW.REPEATING has revoked the token */
+      starts_with(reply, n, "-CONFLICT ")) {  /* DW.REPEATING has revoked the token */
+    if (c->lane && q->plan.slot != NO_SLOT) { /* the lost reply may have been MOVED */
+      request_at(c, c->head)->attempts.maybe_done = false;
+      lane_return_first(c);
+      return;
+    }
     static const char refused[] = "-TRYAGAIN nothing was done: the node refused the write, and its reason was lost\r\n";
     request_finish(c, refused, sizeof refused - 1, true);
     return;
@@ -261,6 +267,20 @@ static bool may_run_again(const struct client *c, const uint8_t *reply, size_t n
   return request_at(c, c->head)->wrap;
 }
 
+/* True if the reply is a redirect that the client cannot pass to a front. A follower may not have the latest map, and
+ * the router may not know yet that the cluster is a shard. A script can return any error. */
+static bool is_early_redirect(const struct client *c, const uint8_t *reply, size_t n) {
+  if (reply[0] != '-' || (c->committed && !c->had_no_effect) || !reply_redirects(reply, n)) return false;
+  return c->lane ? !c->on_primary : c->router->is_sharded || !c->uses_scripts;
+}
+
+static bool take_early_redirect(struct client *c, struct request *q) {
+  q->attempts.in_flight = false;
+  c->is_redirected = true;
+  forward_abandon_node(c, "the node does not serve the slot", false);
+  return false;
+}
+
 /* Returns false if the link has been closed. */
 static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   if (reply[0] == '@') {
@@ -303,6 +323,8 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     if (l->reopening && !l->replayed && !take_reopening(c, l, reply, n)) return false;
   } else if (q->blocks && c->blocking.lookups) {
     blocking_take_lookup(c, l, reply, n);
+  } else if (is_early_redirect(c, reply, n)) {
+    return take_early_redirect(c, q);
   } else if (may_run_again(c, reply, n)) {
     q->attempts.in_flight = q->attempts.maybe_done = q->token_made = false;
     forward_abandon_node(c, "the reply was not stored", false);

@@ -20,10 +20,13 @@ static void put_token(struct link *l, const struct request *q, bool tells_attemp
   wire_put(&l->wire, "\r\n", 2);
 }
 
-static void put_outcome(struct link *l, const struct request *q) {
-  static const char start[] = "*2\r\n$10\r\nDW.OUTCOME\r\n";
-  wire_put(&l->wire, start, sizeof start - 1);
+static void put_outcome(struct client *c, struct link *l, const struct request *q) {
+  static const char name[] = "$10\r\nDW.OUTCOME\r\n";
+  const struct slice key = c->lane ? lane_outcome_key(c) : (struct slice){0};
+  wire_put(&l->wire, key.data ? "*3\r\n" : "*2\r\n", 4);
+  wire_put(&l->wire, name, sizeof name - 1);
   put_token(l, q, false);
+  if (key.data && resp_bulk(&l->wire.out, key.data, key.n)) l->wire.out_of_memory = true;
 }
 
 /* A new link watches nothing, so a watched transaction must not run on it. But if its EXEC was already sent, it may
@@ -34,7 +37,7 @@ static void revoke_watched_exec(struct client *c, struct link *l) {
     if (q->effect == UNWATCHES || q->effect == DISCARDS) return;
     if (q->effect != EXECUTES) continue;
     if (!q->attempts.maybe_done || !q->wrap) return;
-    put_outcome(l, q);
+    put_outcome(c, l, q);
     l->setup++;
     return;
   }
@@ -119,7 +122,7 @@ static struct link *open_link(struct client *c, int node) {
 bool forward_open_idle_link(struct client *c) {
   const struct router *r = c->router;
   const int node = r->v.primary;
-  if (!primary_is_up(&r->v) || c->links[node] || !r->v.nodes[node].takes_listeners) return false;
+  if (!primary_is_up(&r->v) || c->front || c->links[node] || !r->v.nodes[node].takes_listeners) return false;
   if (c->closing || r->v.now_ms < c->idle_link_ms || c->idle_refused_term == r->primary_term) return false;
   /* These connect by themselves. A link for repeats also needs more setup. */
   if (client_tracks(c) || subscriptions_exist(c) || (c->node != NO_NODE && c->on_primary) || forward_has_repeats(c))
@@ -258,7 +261,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
   if (q->wrap && !q->token_made) make_token(c->router, l, q);
   const bool rewritten = q->publishes ? publishes_send(c, q, bytes) : q->blocks && blocking_send(c, l);
   if (q->blocks && c->blocking.revokes) {
-    put_outcome(l, q);
+    put_outcome(c, l, q);
     q->prefix++;
   }
   if (q->messages && !q->conflict) publishes_number_transaction(c, q);
@@ -276,6 +279,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
 /* True if the request may join those that are already in flight. */
 static bool may_join(struct client *c, const struct request *q) {
   if (!forward_link_is_current(c)) return false; /* it stays open only for the replies to PUBLISH */
+  if (c->lane ? lane_recalls(c, q) : c->router->is_sharded) return false;
   if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) return false; /* they may have to pin */
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->publishes && !publishes_may_send(c, q)) return false;
@@ -341,6 +345,15 @@ static void pin(struct client *c, struct link *l, struct request *q) {
 static bool start_first(struct client *c) {
   struct request *q = request_at(c, c->head);
   if (c->subscriptions && subscriptions_await_messages(c)) return false;
+  if (client_must_become_front(c) && front_may_begin(c)) {
+    client_wake(c);
+    return false;
+  }
+  if (c->lane && lane_recalls(c, q)) {
+    if (c->node != NO_NODE && c->links[c->node]->fresh) forward_drop_link(c); /* its setup was for this request */
+    lane_return_first(c);
+    return true;
+  }
   const bool node_refuses = c->node != NO_NODE && c->links[c->node]->refuses;
   if (q->route == TO_ROUTER && !(q->harmless && node_refuses)) {
     request_answer_locally(c);

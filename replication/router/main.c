@@ -9,6 +9,7 @@
 #include "replication/failover/connect/password_input.h"
 #include "replication/router/options.h"
 #include "replication/router/router.h"
+#include "replication/router/shards/shard_table.h"
 #include "replication/server/http/http_accept.h"
 #include "replication/server/process/init_process.h"
 
@@ -84,36 +85,66 @@ static void reload_password(struct router *r, const char *path) {
   struct stat file;
   struct secret current;
   if (!path || stat(path, &file) || !S_ISREG(file.st_mode) || secret_from_file(path, &current)) return;
-  pthread_mutex_lock(&r->shared_lock);
+  pthread_mutex_lock(r->shared_lock);
   password = current;
-  pthread_mutex_unlock(&r->shared_lock);
+  pthread_mutex_unlock(r->shared_lock);
   secret_wipe(&current);
 }
 
-static void pump(void *arg) {
-  struct router *r = arg;
-  r->now_us = uv_hrtime() / 1000;
-  r->v.now_ms = r->now_us / 1000;
-  if (r->stop) {
+static void stop_routers(struct router *first) {
+  for (struct router *r = first; r; r = r->next) {
     clients_stop(r);
     members_stop(r);
-    transport_finish(r->transport);
-    return;
   }
-  if (r->probe_news) members_run(r);
-  if (r->v.now_ms >= r->next_tick_ms) {
-    r->next_tick_ms = r->v.now_ms + TICK_MS;
-    if (atomic_exchange(&r->accepts_restore, false)) members_accept_restore(r);
+  shard_table_stop(first);
+  transport_finish(first->transport);
+}
+
+static void tick(struct router *first) {
+  const bool accepts_restore = atomic_exchange(&first->accepts_restore, false);
+  first->next_tick_ms = first->v.now_ms + TICK_MS;
+  for (struct router *r = first; r; r = r->next) {
+    if (accepts_restore) members_accept_restore(r);
     members_tick(r);
     clients_tick(r);
-    pthread_mutex_lock(&r->shared_lock);
+    pthread_mutex_lock(r->shared_lock);
     r->report = r->v;
-    pthread_mutex_unlock(&r->shared_lock);
+    pthread_mutex_unlock(r->shared_lock);
   }
-  clients_run(r);
-  members_ask_read_point(r);
+}
+
+/* A client of one router can wake a client of another. */
+static void run_clients(struct router *first) {
+  for (bool again = true; again;) {
+    again = false;
+    for (struct router *r = first; r; r = r->next) {
+      again |= r->dirty && r != first;
+      if (r->dirty) clients_run(r);
+    }
+  }
+}
+
+static void pump(void *arg) {
+  struct router *first = arg;
+  const uint64_t now_us = uv_hrtime() / 1000;
+  const bool ticks = now_us / 1000 >= first->next_tick_ms;
+  bool has_news = ticks;
+  for (struct router *r = first; r; r = r->next) {
+    r->now_us = now_us;
+    r->v.now_ms = now_us / 1000;
+    has_news |= r->probe_news;
+    if (r->probe_news && !first->stop) members_run(r);
+  }
+  if (first->stop) {
+    stop_routers(first);
+    return;
+  }
+  if (ticks) tick(first);
+  if (has_news) shard_table_run(first);
+  run_clients(first);
+  for (struct router *r = first; r; r = r->next) members_ask_read_point(r);
   /* One more millisecond, because the loop's timers may fire that much too early. */
-  transport_pump_at(r->transport, (r->next_tick_ms + 1) * 1000000, r->now_us * 1000);
+  transport_pump_at(first->transport, (first->next_tick_ms + 1) * 1000000, now_us * 1000);
 }
 
 static void accept_failed(void *arg, const char *why) {
@@ -121,7 +152,8 @@ static void accept_failed(void *arg, const char *why) {
 }
 
 int main(int argc, char **argv) {
-  static struct router r = {.shared_lock = PTHREAD_MUTEX_INITIALIZER, .report.primary = NO_NODE};
+  static pthread_mutex_t shared_lock = PTHREAD_MUTEX_INITIALIZER;
+  static struct router r = {.shared_lock = &shared_lock, .report.primary = NO_NODE};
   static struct router_config a;
   init_process_exit_on_signal();
   load_options(argc, argv, &a, &r.opt);
@@ -161,6 +193,7 @@ int main(int argc, char **argv) {
   r.stop = true; /* the next tick sees it */
   if (http) http_acceptor_close(http);
   transport_destroy(r.transport);
+  shard_table_free(&r);
   known_scripts_clear(&r.scripts);
   tls_context_close(r.opt.node_tls);
   tls_context_close(r.opt.client_tls);

@@ -113,6 +113,14 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   note_policies(r, node_info_number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
 }
 
+static void forget_cluster(struct router *r) {
+  clients_forget_cluster(r);
+  for (size_t i = 0; i < r->v.node_count; i++) r->v.nodes[i].up = false; /* until each has answered again */
+  r->cluster_id[0] = 0;
+  r->v.mark.epoch = r->v.mark.lsn = 0;
+  r->v.primary = NO_NODE;
+}
+
 /* Forgets the router's cluster if the node is the primary of one that has been restored in its place. */
 static void follow_restore(struct router *r, size_t index, dw_bytes info) {
   char any[DW_CLUSTER_ID_BYTES] = "";
@@ -127,11 +135,7 @@ static void follow_restore(struct router *r, size_t index, dw_bytes info) {
   if (!said.is_primary || !restore_detected(&r->restore, index, r->v.now_ms)) return;
   logger_line(r->log, DW_LOG_WARN, "the cluster was restored or replaced; switching to the one at %s",
               r->v.nodes[index].address);
-  clients_forget_cluster(r);
-  for (size_t i = 0; i < r->v.node_count; i++) r->v.nodes[i].up = false; /* until each has answered again */
-  r->cluster_id[0] = 0;
-  r->v.mark.epoch = r->v.mark.lsn = 0;
-  r->v.primary = NO_NODE;
+  forget_cluster(r);
   r->v.primary_changes++;
 }
 
@@ -184,6 +188,8 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   n->event_classes = (uint32_t)node_info_number(info, "dw_event_classes");
   n->events_from = node_info_number(info, "dw_events_from");
   n->takes_groups = node_info_number(info, "dw_takes_groups");
+  n->is_shard = node_info_value(info, "dw_shard_changes").data;
+  n->shard_changes = node_info_number(info, "dw_shard_changes");
   n->applied_lsn = node_info_number(info, "dw_applied_lsn");
   n->delayed = node_info_number(info, "dw_apply_delay_ms");
   c->staleness_ms = node_info_number(info, "dw_staleness_ms");
@@ -270,19 +276,20 @@ static void read_replies(struct probe *p) {
   if (why || p->wire.error[0]) probe_failed(p, why ? why : p->wire.error, why && answered);
 }
 
+unsigned members_dial(struct router *r, struct wire *w, const char *address) {
+  wire_dial(w, r->transport, address, r->opt.node_tls);
+  if (!r->opt.password) return 0;
+  pthread_mutex_lock(r->shared_lock);
+  const void *argv[] = {"AUTH", r->opt.user, r->opt.password};
+  const size_t argl[] = {4, strlen(r->opt.user), strlen(r->opt.password)};
+  w->out_of_memory |= resp_command_append(&w->out, 3, argv, argl) != DW_OK;
+  pthread_mutex_unlock(r->shared_lock);
+  return 1;
+}
+
 static void send_probe(struct probe *p, const char *address) {
   struct router *r = p->router;
-  if (!p->wire.conn) {
-    wire_dial(&p->wire, r->transport, address, r->opt.node_tls);
-    if (r->opt.password) {
-      pthread_mutex_lock(&r->shared_lock);
-      const void *argv[] = {"AUTH", r->opt.user, r->opt.password};
-      const size_t argl[] = {4, strlen(r->opt.user), strlen(r->opt.password)};
-      p->wire.out_of_memory |= resp_command_append(&p->wire.out, 3, argv, argl) != DW_OK;
-      pthread_mutex_unlock(&r->shared_lock);
-      p->awaited++;
-    }
-  }
+  if (!p->wire.conn) p->awaited += members_dial(r, &p->wire, address);
   wire_command(&p->wire, "INFO replication");
   p->awaited++;
   p->sent_us = r->now_us;
@@ -324,6 +331,12 @@ static bool may_forget(const struct router *r, size_t i) {
          !restore_own_is_gone(&r->restore, r->v.now_ms);
 }
 
+static void forget_node(struct router *r, size_t i) {
+  r->v.nodes[i] = (struct node_facts){0};
+  r->v.candidates[i] = (struct candidate){0};
+  r->restore.nodes[i] = (struct sighting){0};
+}
+
 void members_tick(struct router *r) {
   for (size_t i = 0; i < r->v.node_count; i++) {
     struct probe *p = &r->probes[i];
@@ -333,9 +346,7 @@ void members_tick(struct router *r) {
     if (p->awaited) {
       if (age_ms > PROBE_TIMEOUT_MS) probe_failed(p, "it does not answer", false);
     } else if (may_forget(r, i)) {
-      *n = (struct node_facts){0};
-      r->v.candidates[i] = (struct candidate){0};
-      r->restore.nodes[i] = (struct sighting){0};
+      forget_node(r, i);
     } else if (age_ms >= (n->up && !primary_is_up(&r->v) ? SEARCH_INTERVAL_MS : PROBE_INTERVAL_MS)) {
       send_probe(p, n->address);
     }
@@ -343,13 +354,30 @@ void members_tick(struct router *r) {
   event_setting_run(r);
 }
 
-void members_start(struct router *r) {
+void members_set_seeds(struct router *r, const char *addresses) {
   char address[ADDRESS_BYTES];
-  r->v.primary = NO_NODE;
-  for (const char *list = r->opt.nodes; address_next(&list, address);) {
+  for (size_t i = 0; i < r->v.node_count; i++) r->probes[i].seed = false;
+  while (address_next(&addresses, address)) {
     struct probe *p = add_node(r, address);
     if (p) p->seed = true;
   }
+}
+
+void members_start(struct router *r) {
+  r->v.primary = NO_NODE;
+  members_set_seeds(r, r->opt.nodes);
+}
+
+void members_replace(struct router *r, const char *cluster_id) {
+  forget_cluster(r);
+  for (size_t i = 0; i < r->v.node_count; i++) {
+    wire_close(&r->probes[i].wire);
+    r->probes[i].has_news = false;
+    forget_node(r, i);
+  }
+  r->restore = (struct restore_watch){0};
+  snprintf(r->cluster_id, sizeof r->cluster_id, "%s", cluster_id);
+  update_candidates(r);
 }
 
 void members_stop(struct router *r) {

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "replication/client/request.h"
-#include "replication/router/client.h"
+#include "replication/router/forward_links.h"
 #include "replication/router/pubsub/tracking_setup.h"
 #include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/data_commands/numbers.h"
@@ -202,9 +202,11 @@ static void classify_script(struct client *c, const struct cmd *cmd, struct requ
   if (q->loads_script || cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "eval_ro")) note_text(c, cmd, manages ? 2 : 1, q);
   if (cmd_is(cmd, 0, "evalsha") || cmd_is(cmd, 0, "evalsha_ro")) digests = 1, end = 2;
   if (manages && (cmd_is(cmd, 1, "exists") || cmd_is(cmd, 1, "show"))) digests = 2, end = cmd->argc;
-  for (size_t i = digests; i < least(end, digests + NAMED_SCRIPTS); i++)
-    known_scripts_name(&c->router->scripts, &c->named_scripts, (struct slice){cmd->argv[i], cmd->argl[i]},
-                       c->router->primary_term);
+  for (size_t i = digests; i < least(end, digests + NAMED_SCRIPTS) && !c->front; i++) {
+    const struct slice digest = {cmd->argv[i], cmd->argl[i]};
+    if (c->lane) lane_find_script(c, digest);
+    known_scripts_name(&c->router->scripts, &c->named_scripts, digest, c->router->primary_term);
+  }
 }
 
 static void classify_command(struct client *c, const struct cmd *cmd, struct request *q) {
@@ -252,7 +254,7 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
 
 /* In RESP2, the node refuses most commands of a subscriber. In RESP3, PING is answered after the earlier messages. */
 static bool goes_to_listener(const struct client *c, const struct cmd *cmd) {
-  if (!subscriptions_exist(c) || c->parsed.multi) return false;
+  if (!(c->front ? front_subscribes(c) : subscriptions_exist(c)) || c->parsed.multi) return false;
   if (c->resp3) return cmd_is(cmd, 0, "ping") && !client_tracks(c);
   return !cmd_is(cmd, 0, "quit") && !(cmd->argc == 1 && cmd_is(cmd, 0, "reset"));
 }
@@ -291,6 +293,19 @@ static void remember_setting(struct client *c, enum effect slot, const void *byt
   remember(c, &c->setup[slot], bytes, n);
   if (c->subscriptions && listeners_need(slot)) subscriptions_send_setting(c, bytes, n);
   forward_close_links(c, c->node);
+}
+
+void request_copy_session(struct client *lane, const struct client *front) {
+  for (enum effect slot = 0; slot < SETUP_SLOTS; slot++) {
+    const struct buf *has = &lane->setup[slot], *needs = &front->setup[slot];
+    if (!needs->len || (has->len == needs->len && memcmp(has->data, needs->data, has->len) == 0)) continue;
+    if (lane->node != NO_NODE) forward_abandon_node(lane, "the connection's settings have changed", false);
+    remember_setting(lane, slot, needs->data, needs->len);
+    if (slot == SETS_LOGIN) lane->policies_until_ms = lane->idle_refused_term = 0;
+  }
+  lane->resp3 = front->resp3;
+  lane->has_level = front->has_level;
+  lane->level = front->level;
 }
 
 static void remember_name(struct client *c, const uint8_t *name, size_t n) {
@@ -350,7 +365,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
     c->policies_until_ms = 0;
     end_transaction(c);
     forward_close_links(c, c->node);
-    c->links[c->node]->has_level = c->links[c->node]->refuses = false;
+    if (!c->front) c->links[c->node]->has_level = c->links[c->node]->refuses = false;
   } else if (q->effect == WATCHES || q->effect == UNWATCHES) {
     c->watching = q->effect == WATCHES || (c->watching && !ok);
     c->watch_lost &= c->watching;
@@ -384,6 +399,17 @@ static void remember_script(struct client *c, const struct request *q) {
   c->named_scripts.version += !on_primary;
 }
 
+/* Notes what a reply says about the state of its cluster. */
+static void note_reply(struct client *c, const struct request *q, const uint8_t *text, size_t n, bool from_node) {
+  if (from_node && text[0] != '-') c->lacks_login = false;
+  if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-') remember_script(c, q);
+  if (q->echoes) subscriptions_await_echo(c);
+  if (q->sets_events && from_node && text[0] == '+')
+    event_setting_note(c->router, c->node, q->event_classes, &c->setup[SETS_LOGIN]);
+  if (q->scans) scan_positions_note(&c->router->scans, q->cursor, c->router->primary_term, text, n);
+  if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
+}
+
 void request_finish(struct client *c, const void *reply, size_t n, bool from_node) {
   const struct request *q = request_at(c, c->head);
   const uint8_t *text = reply;
@@ -395,18 +421,14 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
     const bool loaded = read_policies_load(&c->policies, reply, n);
     c->policies_until_ms = loaded ? UINT64_MAX : c->router->v.now_ms + POLICIES_RETRY_MS;
     if (!from_node) c->policies_version = c->router->policies.version; /* the read must not wait a second time */
+  } else if (c->lane) {
+    lane_take_reply(c, text, n, from_node);
   } else if (q->oversized && from_node) {
     wire_put(&c->wire, c->oversized.reply, strlen(c->oversized.reply));
   } else if (!q->muted) {
     wire_put(&c->wire, reply, n);
   }
-  if (from_node && text[0] != '-') c->lacks_login = false;
-  if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-') remember_script(c, q);
-  if (q->echoes) subscriptions_await_echo(c);
-  if (q->sets_events && from_node && text[0] == '+')
-    event_setting_note(c->router, c->node, q->event_classes, &c->setup[SETS_LOGIN]);
-  if (q->scans) scan_positions_note(&c->router->scans, q->cursor, c->router->primary_term, reply, n);
-  if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
+  if (!c->front) note_reply(c, q, text, n, from_node);
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);
   /* The commands that were pipelined after one of these would run as another user, in another database, or without
    * their watched keys. */

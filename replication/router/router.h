@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <sys/queue.h>
 
+#include "engine/shard/shard_map.h"
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
 #include "replication/router/balance.h"
@@ -44,15 +45,17 @@ struct node_facts {
   char address[ADDRESS_BYTES]; /* "": the slot is free */
   char region[DW_REGION_BYTES];
   bool up, is_primary, delayed, overloaded;
-  bool checks_gaps;       /* its release takes GAP in DW.ROUTED, and refuses what follows a refused MULTI */
-  bool has_read_point;    /* its release has DW.READPOINT */
-  bool takes_listeners;   /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
-  bool takes_resumes;     /* its release takes RESUMES and EXEC in DW.ROUTED */
-  bool reports_gaps;      /* its release takes RESUMES GAPS */
-  bool tells_addresses;   /* its release takes ADDRESSES in DW.ROUTED */
-  bool takes_attempt;     /* its release takes a 17th byte in the token of DW.ONCE */
-  bool has_scan_after;    /* its release has SCAN AFTER and SCRIPT SHOW */
-  bool takes_groups;      /* it accepts DW.GROUP at present */
+  bool checks_gaps;     /* its release takes GAP in DW.ROUTED, and refuses what follows a refused MULTI */
+  bool has_read_point;  /* its release has DW.READPOINT */
+  bool takes_listeners; /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
+  bool takes_resumes;   /* its release takes RESUMES and EXEC in DW.ROUTED */
+  bool reports_gaps;    /* its release takes RESUMES GAPS */
+  bool tells_addresses; /* its release takes ADDRESSES in DW.ROUTED */
+  bool takes_attempt;   /* its release takes a 17th byte in the token of DW.ONCE */
+  bool has_scan_after;  /* its release has SCAN AFTER and SCRIPT SHOW */
+  bool takes_groups;    /* it accepts DW.GROUP at present */
+  bool is_shard;
+  uint64_t shard_changes; /* changes with its shard map */
   bool listed;            /* the primary had it among its nodes at the last probe */
   bool removed;           /* it has left that list, and no node has named it since */
   uint64_t id;            /* 0 if its release does not report it */
@@ -88,11 +91,19 @@ struct router_view {
   struct read_point point;
   uint64_t now_ms, clients, memory_bytes;
   uint64_t reads, weakened_reads, session_reads, writes, retries, timeouts, in_doubt, primary_changes, memory_closes;
-  uint64_t subscriber_closes;
+  uint64_t subscriber_closes, redirects;
+  char shard[SHARD_NAME_BYTES]; /* "" unless the cluster is a shard */
+  bool is_removed;              /* from the deployment */
+  uint64_t slots;               /* that the router sends to it */
 };
 
 struct client;
+struct shard_table;
+/* Serves one cluster. With shards, the process has one for each, and the first also has the clients' connections. */
 struct router {
+  struct router *next;        /* `shared_lock` guards changes */
+  struct shard_table *shards; /* NULL until the cluster has been a shard */
+  bool is_sharded;            /* in the first: its clients must become fronts (shards/front.h) */
   struct router_options opt;
   struct logger *log;
   struct transport *transport;
@@ -125,9 +136,9 @@ struct router {
   struct client *dirty;        /* the clients that have something to do */
   bool probe_news;
   atomic_bool stop;
-  atomic_bool accepts_restore; /* the main thread has got SIGUSR2 */
-  pthread_mutex_t shared_lock; /* guards `report`, and the text of opt.password, which the main thread reloads */
-  struct router_view report;   /* a recent copy of `v` for the HTTP thread */
+  atomic_bool accepts_restore;  /* the main thread has got SIGUSR2 */
+  pthread_mutex_t *shared_lock; /* guards `report`, and the text of opt.password, which the main thread reloads */
+  struct router_view report;    /* a recent copy of `v` for the HTTP thread */
 };
 
 /* members.c: finds the nodes and probes them */
@@ -137,6 +148,10 @@ void members_tick(struct router *);
 void members_accept_restore(struct router *);
 void members_ask_read_point(struct router *); /* if reads wait for one */
 void members_stop(struct router *);
+/* Connects, and logs in as for a probe. Returns the number of replies to expect. */
+unsigned members_dial(struct router *, struct wire *, const char *address);
+void members_set_seeds(struct router *, const char *addresses); /* the nodes that are never forgotten */
+void members_replace(struct router *, const char *cluster_id);  /* forgets all nodes, and accepts only that cluster */
 static inline bool primary_is_up(const struct router_view *v) {
   return v->primary != NO_NODE && v->nodes[v->primary].up && v->nodes[v->primary].is_primary;
 }
@@ -159,6 +174,7 @@ static inline bool primary_is_overloaded(const struct router_view *v) {
 void client_accept(void *router, struct tp_conn *, const char *peer);
 void clients_run(struct router *);  /* serves the dirty clients */
 void clients_tick(struct router *); /* makes clients check their deadlines and the primary */
+void clients_wake_all(struct router *);
 void clients_stop(struct router *);
 void clients_forget_cluster(struct router *); /* call before the router switches to a restored cluster */
 

@@ -65,6 +65,10 @@ int scan_positions_resume(const struct scan_positions *s, uint64_t cursor, uint6
   return rc ? rc : resp_bulk(out, p->key, p->n);
 }
 
+bool scan_positions_has(const struct scan_positions *s, uint64_t cursor) {
+  return find(s, cursor);
+}
+
 void scan_positions_free(struct scan_positions *s) {
   free(s->all);
   s->all = NULL;

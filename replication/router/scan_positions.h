@@ -32,6 +32,7 @@ void scan_positions_note(struct scan_positions *, uint64_t from, uint64_t term, 
  * Errors: DW_NOT_FOUND (send it unchanged), DW_NO_MEMORY. */
 int scan_positions_resume(const struct scan_positions *, uint64_t cursor, uint64_t term, struct slice request,
                           struct buf *out);
+bool scan_positions_has(const struct scan_positions *, uint64_t cursor);
 void scan_positions_free(struct scan_positions *);
 
 #endif

@@ -29,6 +29,19 @@ void known_scripts_add(struct known_scripts *s, struct slice text, bool by_scrip
     find(s, digest)->term = term;
 }
 
+static bool normalize(struct slice given, char digest[SHA_DIGITS]) {
+  for (size_t i = 0; given.n == SHA_DIGITS && i < SHA_DIGITS; i++) digest[i] = (char)tolower(given.data[i]);
+  return given.n == SHA_DIGITS;
+}
+
+bool known_scripts_copy(struct known_scripts *to, struct known_scripts *from, struct slice given, size_t max_bytes) {
+  char digest[SHA_DIGITS];
+  const struct script *script = normalize(given, digest) ? find(from, digest) : NULL;
+  if (script && to != from)
+    known_scripts_add(to, (struct slice){(const uint8_t *)script->text, script->n}, true, 0, max_bytes);
+  return script;
+}
+
 void known_scripts_clear(struct known_scripts *s) {
   if (s->cache) script_cache_clear(s->cache);
   free(s->cache);
@@ -43,8 +56,7 @@ static bool is_named(const struct named_scripts *named, const char *digest) {
 
 void known_scripts_name(struct known_scripts *s, struct named_scripts *named, struct slice given, uint64_t term) {
   char digest[SHA_DIGITS];
-  if (given.n != SHA_DIGITS) return;
-  for (size_t i = 0; i < SHA_DIGITS; i++) digest[i] = (char)tolower(given.data[i]);
+  if (!normalize(given, digest)) return;
   const struct script *script = find(s, digest);
   named->version += script && script->term != term;
   if (is_named(named, digest)) return;

@@ -32,6 +32,8 @@ struct named_scripts {
 
 /* `term` is 0 if the primary may lack the script. A script for which there is no memory is left out. */
 void known_scripts_add(struct known_scripts *, struct slice text, bool by_script_load, uint64_t term, size_t max_bytes);
+/* Returns true if `from` has the script with this digest, and adds it unless `to` is the same. */
+bool known_scripts_copy(struct known_scripts *to, struct known_scripts *from, struct slice digest, size_t max_bytes);
 void known_scripts_clear(struct known_scripts *);
 
 void known_scripts_name(struct known_scripts *, struct named_scripts *, struct slice digest, uint64_t term);

@@ -47,6 +47,11 @@ void event_setting_note(struct router *r, int node, uint32_t classes, const stru
   event_setting_run(r);
 }
 
+void event_setting_copy(struct event_setting *to, const struct event_setting *from) {
+  to->exists = from->exists && (!from->login.len || buf_append(&to->login, from->login.data, from->login.len) == DW_OK);
+  to->classes = from->classes;
+}
+
 void event_setting_probed(struct router *r, int node) {
   struct event_setting *s = &r->event_setting;
   struct event_target *t = &s->targets[node];

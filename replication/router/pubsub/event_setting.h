@@ -33,7 +33,8 @@ struct event_setting { /* starts zeroed */
 
 bool event_setting_parse(const struct cmd *, uint32_t *classes); /* true if the command sets it */
 void event_setting_note(struct router *, int node, uint32_t classes,
-                        const struct buf *login); /* `node` has accepted it */
+                        const struct buf *login);                                    /* `node` has accepted it */
+void event_setting_copy(struct event_setting *zeroed, const struct event_setting *); /* for a new shard */
 void event_setting_probed(struct router *, int node);
 void event_setting_run(struct router *);
 /* True while the node is about to get the setting. Its writes would have no events. */

@@ -54,6 +54,24 @@ void subscriptions_await_redirects(struct client *c) {
   client_wake(c);
 }
 
+void subscriptions_move(struct client *to, struct client *from) {
+  struct subscriptions *s = to->subscriptions = from->subscriptions;
+  from->subscriptions = NULL;
+  s->holds = false;
+  for (size_t node = 0; node < ROUTER_NODES; node++)
+    if (s->listeners[node]) s->listeners[node]->wire.owner = to;
+}
+
+/* The nodes learn the age of the subscriptions, and report a gap if they have published something since then. */
+void subscriptions_copy(struct client *to, const struct client *from) {
+  struct subscriptions *s = subscriptions_of(to);
+  if (!s) return;
+  s->subscribed_ms = from->subscriptions->subscribed_ms;
+  for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
+    for (const struct topic_name *name = NULL; (name = subscriber_next(from->subscriptions->confirmed, kind, name));)
+      if (subscriber_add(s->confirmed, name)) to->wire.out_of_memory = true;
+}
+
 /* ---- listeners ------------------------------------------------------------------------------------- */
 
 bool subscriptions_connecting(const struct client *c, int node) {
@@ -447,7 +465,10 @@ static bool others_are_ready(const struct client *c) {
 
 /* CLIENT REPLY suppresses neither messages nor confirmations. */
 static void relay(struct client *c, const struct pubsub_frame *frame, dw_bytes bytes) {
-  if (frame->kind != FRAME_REPLY || !request_at(c, c->head)->muted) wire_put(&c->wire, bytes.data, bytes.size);
+  if (c->lane && frame->kind != FRAME_MESSAGE && frame->kind != FRAME_INVALIDATION)
+    lane_add_to_reply(c, bytes.data, bytes.size);
+  else if (frame->kind != FRAME_REPLY || !request_at(c, c->head)->muted)
+    wire_put(&c->wire, bytes.data, bytes.size);
 }
 
 bool subscriptions_answer(struct client *c) {

@@ -38,6 +38,9 @@ bool subscriptions_await_messages(struct client *);
 bool subscriptions_connecting(const struct client *, int node);
 void subscriptions_send_setting(struct client *, const void *command, size_t n);
 void subscriptions_forget_cluster(struct client *); /* closes the listeners, and keeps the subscriptions */
+/* The client `to` must have none. With the first, it must have the same router. */
+void subscriptions_move(struct client *to, struct client *from);
+void subscriptions_copy(struct client *to, const struct client *from);
 void subscriptions_trim(struct client *);
 size_t subscriptions_memory(const struct client *);
 

@@ -138,6 +138,23 @@ bool blocking_send(struct client *c, struct link *l) {
   return true;
 }
 
+/* ---- following a slot ------------------------------------------------------------------------------ */
+
+void blocking_suspend(struct client *lane, struct blocking *saved, size_t request) {
+  struct blocking *b = state_of(lane, lane->head, lane->head_at);
+  buf_free(&saved->ids);
+  *saved = (struct blocking){.request = request + 1, .began_ms = b->began_ms, .lookups = b->lookups, .ids = b->ids};
+  b->ids = (struct buf){0};
+}
+
+void blocking_resume(struct client *lane, const struct blocking *saved) {
+  struct blocking *b = state_of(lane, lane->tail, lane->tail_at);
+  b->began_ms = saved->began_ms;
+  b->delayed = true;
+  if (saved->ids.len && !saved->lookups && buf_append(&b->ids, saved->ids.data, saved->ids.len))
+    lane->wire.out_of_memory = true;
+}
+
 /* ---- interrupting ---------------------------------------------------------------------------------- */
 
 void blocking_note_outage(struct client *c) {

@@ -39,6 +39,10 @@ void blocking_check_first(struct client *);
 bool blocking_send(struct client *, struct link *);
 /* Sends the request after the last lookup. */
 void blocking_take_lookup(struct client *, struct link *, const uint8_t *reply, size_t n);
+/* These pass a command's start and IDs from one lane to another. The first takes the first request, whose index in the
+ * front is `request`. The second takes the one that is joining the queue. */
+void blocking_suspend(struct client *lane, struct blocking *saved, size_t request);
+void blocking_resume(struct client *lane, const struct blocking *saved);
 /* Interrupts the first request, which must be a blocking one in flight, if it has to end now. */
 void blocking_interrupt_if_due(struct client *, struct link *);
 

@@ -440,8 +440,10 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
         "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this "
         "context",
         spec->name);
-  } else if (c->probes && !cmd_is(cmd, 0, "info") && !cmd_is(cmd, 0, "dw.readpoint")) {
-    conn_error(c, "ERR Can't execute '%s': a router's probe can only send INFO and DW.READPOINT", spec->name);
+  } else if (c->probes && !cmd_is(cmd, 0, "info") && !cmd_is(cmd, 0, "dw.readpoint") &&
+             !(cmd_is(cmd, 0, "dw.shard") && cmd_is(cmd, 1, "map"))) {
+    conn_error(c, "ERR Can't execute '%s': a router's probe can only send INFO, DW.READPOINT and DW.SHARD MAP",
+               spec->name);
   } else if (c->listens && !listener_may_run(cmd, spec)) {
     conn_error(c, "ERR Can't execute '%s': a router's listener can only log in and subscribe", spec->name);
   } else if (shard_in_use(c->s->e) && (verdict = redirect_check(c, cmd, spec)) != REDIRECT_NONE) {

@@ -50,7 +50,7 @@ NO_KEYS = """
     dw.erase|status dw.erasuremark dw.feed|ack dw.feed|close dw.feed|create dw.feed|remove
     dw.follow dw.forget dw.goon dw.group dw.hold dw.keys dw.lsn function|dump function|kill function|list
     dw.member|add dw.member|list dw.member|remove dw.member|set dw.merge|name dw.migration|state dw.mode dw.outcome dw.promote dw.read dw.readpoint
-    dw.rejoin dw.repeating dw.replayed dw.residency|check dw.residency|forget dw.routed dw.token dw.upgrade dw.wait echo hello
+    dw.rejoin dw.repeating dw.replayed dw.residency|check dw.residency|forget dw.routed dw.served dw.token dw.upgrade dw.wait echo hello
     latency|doctor latency|graph latency|histogram latency|history latency|latest latency|reset memory|malloc-stats memory|purge
     memory|stats module|list multi ping publish pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub
     punsubscribe quit readonly readwrite reset role script|exists script|flush script|kill script|load script|show select

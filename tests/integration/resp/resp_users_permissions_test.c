@@ -47,7 +47,7 @@ static void check_open(const char *name, const char *sub, unsigned asks) {
       " ping echo time select multi exec discard unwatch wait dw.lsn dw.read dw.readpoint dw.mode dw.wait info role "
       "cluster| asking readonly"
       " readwrite unsubscribe punsubscribe sunsubscribe dw.bulk dw.policy|reads dw.prepared dw.shard|map dw.shard|poll"
-      " command| sentinel| module|list acl|whoami acl|cat client|getname"
+      " dw.served command| sentinel| module|list acl|whoami acl|cat client|getname"
       " client|getredir client|id client|info client|no-evict client|no-touch client|reply client|setinfo "
       "client|setname"
       " waitaof client|capa client|caching client|tracking client|trackinginfo ";

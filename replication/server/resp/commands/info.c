@@ -157,6 +157,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add(b, "dw_overloaded:%d\r\ndw_policy_changes:%llu\r\n", engine_overloaded(c->s->e), /* for routers */
       (unsigned long long)engine_write_rules(c->s->e)->changes);
   add(b, "dw_takes_groups:%d\r\n", txn_groups_possible(c->s->e));
+  if (shard_in_use(c->s->e)) add(b, "dw_shard_changes:%llu\r\n", (unsigned long long)shard_changes(c->s->e));
   add(b, "dw_apply_delay_ms:%llu\r\n", (unsigned long long)s->apply_delay_ms);
   add(b, "dw_term:%llu\r\ndw_promised_epoch:%llu\r\ndw_fenced:%d\r\n", (unsigned long long)epoch_term(s->epoch),
       (unsigned long long)s->promised_epoch, s->fenced);

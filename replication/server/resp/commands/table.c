@@ -7,7 +7,7 @@
 /* clang-format off */
 #define LISTS(X) \
   X(read) X(string) X(key) X(expire) X(database) X(scan) X(object) X(txn) X(script) X(session) X(client) X(help) \
-  X(config) X(cluster) X(relay) X(acl) X(info_and_role) X(stats) X(pubsub) X(sentinel) X(dw) X(token) X(idempotency) X(two_phase) \
+  X(config) X(cluster) X(relay) X(served) X(acl) X(info_and_role) X(stats) X(pubsub) X(sentinel) X(dw) X(token) X(idempotency) X(two_phase) \
   X(admin) X(audit) X(backup) X(encryption) X(hold) X(member) X(policy) X(erasure) X(erased_keys) X(residency) X(compliance) \
   X(drill) X(bit) X(lcs) X(hash) X(hash_expire) X(set) X(map) X(list) X(list_pop) X(blocking_pop) X(zset) X(zset_range) \
   X(zset_combine) X(sort) X(stream) X(stream_read) X(stream_pending) X(stream_admin) X(dump) X(feed) X(digest) \
