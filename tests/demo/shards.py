@@ -17,12 +17,12 @@ from narration import say, step, stop_on_signals
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, f"{SOURCE}/tests/support")
 from nodes import Client, Refused, await_failover_ready, dabbawal, use_programs  # noqa: E402
-from processes import PATIENCE_S, Processes, await_  # noqa: E402
+from processes import PATIENCE_S, Processes, await_, eventually  # noqa: E402
 from shard_cluster import Shards, key_slot  # noqa: E402
 
 WRITERS, COUNTERS_PER_WRITER, OLD_KEYS = 4, 50, 10000
 OLD_VALUE = "x" * 200
-SLOW_RATE = "32KiB"  # keeps a move running until the demo has killed a primary
+SLOW_RATE = "4KiB"  # keeps a move running until the demo has killed a primary
 WRITE_PAUSE_S, RETRY_PAUSE_S = 0.005, 0.02
 
 
@@ -115,15 +115,13 @@ class Demo:
 
     def kill_during_move(self, victim, target):
         await_failover_ready(*victim.nodes)
-        copied = await_("the copy to begin", lambda: (self.status(target.name)["move"] or {}).get("keys"))
+        move = eventually("the copy to begin", lambda: self.status(target.name)["move"], lambda move: move["stage"] == "snapshot" and move["keys"])
         old, killed_at = victim.primary, time.monotonic()
         old.kill()
-        say(f"shard {target.name} had copied {copied} keys; kill -9 {old.name}, the primary of shard {victim.name}")
+        say(f"shard {target.name} had copied {move['keys']} keys; kill -9 {old.name}, the primary of shard {victim.name}")
         say(f"{victim.primary.name} has taken over after {time.monotonic() - killed_at:.1f} s")
         victim.rejoin(old)
         say(f"{old.name} is back as a follower")
-        if not self.status(target.name)["planned_slots"]:
-            sys.exit("the move had ended before the primary was killed")
 
     def begin(self):
         step(f"1. One cluster of three nodes in sync mode, with {OLD_KEYS} keys, becomes the first shard")

@@ -122,7 +122,7 @@ static void ask_shard(struct look *l, struct deployed_shard *s, const char *node
     rc = dw_fail(DW_INVALID, "%s is no longer this shard", s->primary);
   free(s->map);
   s->map = rc ? NULL : map;
-  if (rc == DW_OK) {
+  if (s->map) {
     take_entries(l, map);
     return;
   }

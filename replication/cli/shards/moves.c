@@ -170,7 +170,7 @@ static int check_target(const struct moves *m, size_t shard, bool reports, bool 
 static int wait_for_goal(struct moves *m) {
   int code = EXIT_OK;
   puts("The shards carry out the moves themselves, so you can interrupt this command and run it again.");
-  for (bool is_done = false, reports; code == EXIT_OK && !is_done;) {
+  for (bool is_done = false, reports = false; code == EXIT_OK && !is_done;) {
     code = wait_a_moment(m, &reports);
     is_done = true;
     for (size_t i = 0; code == EXIT_OK && i < m->shards; i++) code = check_target(m, i, reports, &is_done);
@@ -262,7 +262,7 @@ static int mark_removed(const struct moves *m, struct deployed_shard *s) {
 
 /* Waits until the shard has deleted its copies, and then removes it. */
 static int retire(struct moves *m, const char *name) {
-  for (bool reports;;) {
+  for (bool reports = false;;) {
     const int code = wait_a_moment(m, &reports);
     if (code) return code;
     struct deployed_shard *s = deployment_find(*m->deployment, name);

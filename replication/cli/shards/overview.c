@@ -16,18 +16,21 @@ cJSON *shard_read_status(const struct deployed_shard *s) {
   return status;
 }
 
+/* Between two attempts, the counters are still those of the last one. */
 struct progress_text shard_describe_move(const cJSON *status) {
   const cJSON *move = field_object(status, "move");
   const double seen = field_number(move, "source_keys"), total = field_number(move, "source_keys_total");
   struct progress_text out = {"the progress is unknown"};
-  char detail[60] = "";
+  char detail[60] = "", copied[80] = "";
   if (!move) return out;
   if (field_is(move, "stage", "snapshot") && total > 0)
     snprintf(detail, sizeof detail, " %.0f%%", seen < total ? 100 * seen / total : 100);
   if (field_is(move, "stage", "catching-up"))
     snprintf(detail, sizeof detail, ", %.0f commits behind", field_number(move, "lag_commits"));
-  snprintf(out.text, sizeof out.text, "%.20s%s, %.0f keys and %s copied%s%.350s", field_text(move, "stage"), detail,
-           field_number(move, "keys"), words_bytes(field_number(move, "bytes")).text,
+  if (!field_is(move, "stage", "idle") && !field_is(move, "stage", "cleaning"))
+    snprintf(copied, sizeof copied, ", %.0f keys and %s copied", field_number(move, "keys"),
+             words_bytes(field_number(move, "bytes")).text);
+  snprintf(out.text, sizeof out.text, "%.20s%s%s%s%.320s", field_text(move, "stage"), detail, copied,
            *field_text(move, "error") ? "; " : "", field_text(move, "error"));
   text_printable(out.text);
   return out;
@@ -82,7 +85,7 @@ static bool add_shard(cJSON *list, const struct deployment *d, const struct depl
          json_u64(o, "slot_count", slot_set_count(&slots)) && add_slots(o, "slots", &slots) &&
          add_slots(o, "planned_slots", &planned) && add_slots_in_state(o, "retained_slots", s->map, SLOT_RETAINED) &&
          add_slots_in_state(o, "garbage_slots", s->map, SLOT_GARBAGE) &&
-         json_u64(o, "rate", s->map ? s->map->rate : 0) && add_reported(o, s);
+         cJSON_AddNumberToObject(o, "rate", s->map ? (double)s->map->rate : 0) && add_reported(o, s);
 }
 
 static bool add_all(cJSON *o, const struct deployment *d) {

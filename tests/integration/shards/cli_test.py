@@ -9,7 +9,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, dabbawal, tool
 from processes import await_, eventually
 from scenes import has_lua, play, says
-from shard_cluster import PASSWORD, Shard, Shards, key_in
+from shard_cluster import PASSWORD, Shard, Shards
 
 LOW, HIGH = "{b}", "{a}"  # hash tags of the slots 3300 and 15495
 
@@ -201,12 +201,12 @@ def a_forced_promotion_needs_a_confirmation(processes):
 
 def a_lost_shard_is_removed_by_force(processes):
     shards = Shards(processes)
-    a, b, c = shards.start("a", "b", "c")
-    key = key_in(5)
-    a.call("SET", key, "kept")
+    a, c = shards.start("a", "c")
+    b = shards.add("b", "--archive", shards.archive_url("b"), "--archive-interval", "1m")  # so `a` keeps its copy
+    a.call("SET", HIGH, "kept")
     shard("move", a, "b", "8192-16383")
     b.call("SET", HIGH, "lost")
-    shard("move", a, "c", "0-99")
+    says(shard("status", a), "keeping the keys of 8192 slots")
     b.primary.kill()
     assert by_name(a, "state")["b"] == "unreachable" and not status(a)["slots_without_owner"]
     says(shard("remove", a, "b", code=1), "--force")
@@ -215,9 +215,10 @@ def a_lost_shard_is_removed_by_force(processes):
     assert not status(a)["removed"]
     shard("remove", a, "b", "--force")
     assert status(c)["removed"] == ["b"] and status(c)["slots_without_owner"] == "8192-16383"
-    a.await_status("the cleanup", lambda seen: not seen["garbage_slots"])
-    await_("the claim", lambda: all(tool("shard", "claim", a.addresses, name).returncode == 0 for name in "ca"))
-    assert sum(by_name(a, "slot_count").values()) == 16384 and c.call("GET", key) == "kept"
+    says(shard("claim", a, "c", "9000", code=1), "shard a has kept the keys")
+    says(shard("claim", a, "c"), "Shard a has kept the keys of 8192 slots", "no slot to claim")
+    says(shard("claim", c, "a"), "with the keys that it has kept")
+    assert by_name(c, "slot_count") == {"a": 16384, "c": 0} and a.call("GET", HIGH) == "kept"
 
     b.primary.start()
     await_("the lost shard to stop serving", lambda: b.ask("GET", HIGH) != "lost")
