@@ -6,6 +6,8 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "engine/clock/cluster_time.h"
+#include "engine/clock/commit_clock.h"
 #include "engine/core/access.h"
 #include "engine/shard/move/garbage.h"
 #include "engine/shard/move/import.h"
@@ -70,6 +72,27 @@ static dw_bytes bytes_in(const struct buf *b) {
 }
 
 /* An export belongs to its connection, so only the requests that need none may connect. */
+static int connect_to_source(struct run *r) {
+  shard_remote_aim(&r->source, r->e, &r->map, r->machine.source, r->mover->wake_fd, &r->mover->stopping);
+  if (!r->machine.has_export) return remote_connect(&r->source.remote, monotonic_ms() + ANSWER_MS);
+  return r->source.remote.connected ? DW_OK : dw_fail(DW_IO, "the connection to the source has ended");
+}
+
+/* Expiry times are copied as they are, so a target whose clock is ahead would delete keys that are still valid. */
+static int check_clocks(struct run *r) {
+  struct remote *remote = &r->source.remote;
+  int rc = connect_to_source(r);
+  if (rc == DW_OK) rc = remote_send_info(remote);
+  if (rc || (rc = remote_receive_gap(remote, monotonic_ms() + ANSWER_MS))) return rc;
+  const uint64_t theirs = remote->time_offset_ms + monotonic_ms(), ours = cluster_time_for_id_ms(r->e);
+  const uint64_t difference = greatest(theirs, ours) - least(theirs, ours);
+  if (difference <= COMMIT_CLOCK_MAX_SKEW_NS / NS_PER_MS) return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "the time of this shard is %" PRIu64 " s %s that of the shard %s, so keys would expire at the wrong "
+                 "time; correct the clock, or run `dabbawal go-on` on a restored shard",
+                 difference / 1000, ours > theirs ? "ahead of" : "behind", r->machine.step.name);
+}
+
 static int ask(struct run *r, const char *subcommand, const dw_bytes *arguments, size_t n, dw_bytes *reply) {
   struct remote *remote = &r->source.remote;
   const uint64_t deadline_ms = monotonic_ms() + (r->machine.next == MOVE_FETCH ? FETCH_MS : ANSWER_MS);
@@ -77,10 +100,7 @@ static int ask(struct run *r, const char *subcommand, const dw_bytes *arguments,
   words_add(&words, "DW.SLOTS");
   words_add(&words, subcommand);
   for (size_t i = 0; i < n; i++) words.at[words.count++] = arguments[i];
-  shard_remote_aim(&r->source, r->e, &r->map, r->machine.source, r->mover->wake_fd, &r->mover->stopping);
-  int rc = !r->machine.has_export ? remote_connect(remote, deadline_ms)
-           : remote->connected    ? DW_OK
-                                  : dw_fail(DW_IO, "the connection to the source has ended");
+  int rc = connect_to_source(r);
   if (rc == DW_OK) rc = remote_send(remote, &words);
   if (rc == DW_OK) rc = remote_receive(remote, deadline_ms, reply);
   return rc;
@@ -92,6 +112,7 @@ static int open_export(struct run *r) {
   dw_bytes reply;
   put_u64(tag, engine_value_tag(r->e));
   int rc = move_terms_describe(r->e, terms);
+  if (rc == DW_OK) rc = check_clocks(r);
   if (rc == DW_OK) rc = slot_set_format(&r->machine.slots, slots);
   if (rc == DW_OK) rc = shard_map_encode(&r->map, map);
   if (rc == DW_OK)
@@ -124,6 +145,12 @@ static int ask_for_map(struct run *r, const char *subcommand, dw_bytes argument)
   dw_bytes reply;
   const int rc = ask(r, subcommand, &argument, 1, &reply);
   return rc ? rc : shard_map_decode(reply.data, reply.size, &r->answer);
+}
+
+static int freeze(struct run *r) {
+  const int rc = check_clocks(r);
+  r->frozen_ns = engine_mono_ns(r->e);
+  return rc ? rc : ask(r, "FREEZE", NULL, 0, &(dw_bytes){0});
 }
 
 static int release(struct run *r) {
@@ -208,7 +235,7 @@ static int carry_out(struct run *r, enum move_action action) {
   switch (action) {
   case MOVE_OPEN: return open_export(r);
   case MOVE_FETCH: return fetch(r);
-  case MOVE_FREEZE: r->frozen_ns = engine_mono_ns(r->e); return ask(r, "FREEZE", NULL, 0, &(dw_bytes){0});
+  case MOVE_FREEZE: return freeze(r);
   case MOVE_RELEASE: return release(r);
   case MOVE_ASK: return ask_for_map(r, "SETTLE", (dw_bytes){name, strlen(name)});
   case MOVE_STORE: return store(r);

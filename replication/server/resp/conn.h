@@ -221,7 +221,7 @@ struct conn {
   LIST_ENTRY(conn) monitor_link; /* in the loop's list, if shown.monitors is set */
   struct conn_tokens tokens;
   struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */
-  struct slot_export *slot_export;  /* that DW.SLOTS has opened, or NULL */
+  struct open_export *slot_export;  /* that DW.SLOTS has opened, or NULL */
   struct feed_reader *feed;         /* the feed that DW.FEED has opened, or NULL */
   struct link_sender *link;         /* the source that DW.LINK PULL drives, or NULL */
   unsigned subcommand;              /* of the last command that has subcommands, for CLIENT LIST (subcommand_number) */

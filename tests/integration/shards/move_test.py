@@ -1,5 +1,5 @@
 """Tests what a move copies, and how it ends after a failure.   usage: move_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: coverage
+# test: asan tsan coverage seconds=15
 
 import itertools
 import random

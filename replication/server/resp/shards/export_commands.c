@@ -1,18 +1,40 @@
-/* See export_commands.h. The connection runs no other command meanwhile, so the workers may use its export. */
+/* See export_commands.h. */
 #include "replication/server/resp/shards/export_commands.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "engine/shard/move/export.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/collection_commands/collection_context.h"
 #include "replication/server/resp/conn.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server.h"
 #include "replication/server/resp/residency/client_region.h"
 
+/* A connection's export. Closing the timer frees the struct. */
+struct open_export {
+  uv_timer_t idle; /* must be first */
+  struct slot_export *export;
+};
+
+static void free_timer(uv_handle_t *timer) {
+  free(timer);
+}
+
 void slot_export_close(struct conn *c) {
-  export_close(c->slot_export);
+  if (!c->slot_export) return;
+  export_close(c->slot_export->export);
+  uv_close((uv_handle_t *)&c->slot_export->idle, free_timer);
   c->slot_export = NULL;
+}
+
+/* The snapshot keeps the store from freeing space, so a target that hangs must not keep it. */
+static void on_idle(uv_timer_t *timer) {
+  slot_export_close(timer->data);
+}
+
+static void start_idle_timer(struct admin_call *call) {
+  if (call->c->slot_export) uv_timer_start(&call->c->slot_export->idle, on_idle, call->options->feed_idle_ms, 0);
 }
 
 struct export_call {
@@ -28,10 +50,13 @@ static int check_region(struct admin_call *call) {
 }
 
 static int use_export(struct admin_call *call) {
-  if (!(*export_of(call) = call->c->slot_export))
-    return dw_fail(DW_INVALID, "this connection has no export; DW.SLOTS OPEN begins one");
+  struct open_export *open = call->c->slot_export;
+  if (!open) return dw_fail(DW_INVALID, "this connection has no export, or it was not read for too long");
+  uv_timer_stop(&open->idle);
+  *export_of(call) = open->export;
   return check_region(call);
 }
+#define USES_EXPORT .parse = use_export, .finish = start_idle_timer, .state_bytes = sizeof(struct export_call), .operators = true
 
 static int open_export(struct admin_call *call) {
   struct shard_map *target = shard_map_create();
@@ -47,7 +72,16 @@ static int open_export(struct admin_call *call) {
 
 static void keep_export(struct admin_call *call) {
   slot_export_close(call->c);
-  call->c->slot_export = *export_of(call);
+  if (!*export_of(call)) return;
+  struct open_export *open = call->c->slot_export = malloc(sizeof *open);
+  if (!open) {
+    export_close(*export_of(call)); /* the target's next request fails */
+    return;
+  }
+  open->export = *export_of(call);
+  uv_timer_init(&call->c->l->uv, &open->idle);
+  open->idle.data = call->c;
+  start_idle_timer(call);
 }
 ADMIN_COMMAND(open_command) = {.parse = check_region, .run = open_export, .finish = keep_export, .state_bytes = sizeof(struct export_call),
                                .operators = true, .event = "command", .audited_args = 1};
@@ -58,17 +92,17 @@ static int read_batch(struct admin_call *call) {
     return dw_fail(DW_INVALID, "the attempt must be an LSN, and the size at most %u bytes", MOVE_BATCH_BYTES);
   return export_read(*export_of(call), attempt, (size_t)bytes, &call->text);
 }
-ADMIN_COMMAND(read_command) = {.parse = use_export, .run = read_batch, .state_bytes = sizeof(struct export_call), .operators = true};
+ADMIN_COMMAND(read_command) = {USES_EXPORT, .run = read_batch};
 
 static int freeze(struct admin_call *call) {
   return export_freeze(*export_of(call));
 }
-ADMIN_COMMAND(freeze_command) = {.parse = use_export, .run = freeze, .state_bytes = sizeof(struct export_call), .operators = true};
+ADMIN_COMMAND(freeze_command) = {USES_EXPORT, .run = freeze};
 
 static int release(struct admin_call *call) {
   return export_release(*export_of(call), cmd_arg(&call->cmd, 2), &call->text);
 }
-ADMIN_COMMAND(release_command) = {.parse = use_export, .run = release, .state_bytes = sizeof(struct export_call), .operators = true, .writes = true, .event = "setting"};
+ADMIN_COMMAND(release_command) = {USES_EXPORT, .run = release, .writes = true, .event = "setting"};
 
 static int settle(struct admin_call *call) {
   const char *target = admin_text(call, 2, SHARD_NAME_BYTES);
