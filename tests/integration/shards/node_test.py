@@ -102,7 +102,7 @@ def an_old_incarnation_learns_that_it_was_replaced(processes):
     assert b.view(a)["primary"] == copy.addresses
 
 
-def differences_in_settings_are_shown(processes):
+def different_settings_and_a_refused_login_are_shown(processes):
     shards = Shards(processes, tls=True)
     a, b = shards.start("a", "b")
     changes = {"users": ("ACL", "SETUSER", "cid", "on"), "policies": ("DW.POLICY", "SET", "PREFIX", "pay:", "priority=critical")}
@@ -122,10 +122,13 @@ def differences_in_settings_are_shown(processes):
     for words in changes.values():
         b.call(*words)
     a.await_view("equal settings", b, lambda v: not v["differences"])
-    a.call("DW.SHARD", "LOGIN", "USER", "nobody", "CREDENTIALS", "shards")
-    a.await_view("the refused login", b, lambda v: "WRONGPASS" in v["error"])
-    a.call("DW.SHARD", "LOGIN", *shards.login)
-    a.await_view("the new login", b, lambda v: v["reachable"])
+    b.call("DW.SHARD", "LOGIN", "USER", "nobody", "CREDENTIALS", "shards")
+    b.await_view("the refused login", a, lambda v: "WRONGPASS" in v["error"])
+    shards.plan("0-9", b)
+    b.await_status("the stalled move", lambda s: s["move"]["stalled_ms"] and s["move"]["error"])
+    says(dabbawal("status", f"{b.primary.dir}/admin.sock"), "move: 10 slots are planned for this shard")
+    b.call("DW.SHARD", "LOGIN", *shards.login)
+    b.await_status("the new login", lambda s: s["reachable_shards"] == 2 and s["served_slots"] == 10 and not s["move"]["stalled_ms"])
 
 
 def a_removed_shard_is_polled_until_it_has_left(processes):
@@ -141,4 +144,4 @@ def a_removed_shard_is_polled_until_it_has_left(processes):
 
 
 play(bad_input_is_refused_and_changes_are_audited, a_failover_is_noticed_while_another_shard_is_frozen, news_spread_without_an_operator,
-     an_old_incarnation_learns_that_it_was_replaced, differences_in_settings_are_shown, a_removed_shard_is_polled_until_it_has_left)
+     an_old_incarnation_learns_that_it_was_replaced, different_settings_and_a_refused_login_are_shown, a_removed_shard_is_polled_until_it_has_left)
