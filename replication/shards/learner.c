@@ -114,11 +114,11 @@ static void describe(struct learner *l) {
 static uint64_t work(struct learner *l) {
   if (monotonic_ms() >= l->describe_at_ms) {
     describe(l);
-    announce(l);
     l->describe_at_ms = monotonic_ms() + DESCRIBE_MS;
   }
   const uint64_t before = l->known_changes;
   learn(l);
+  announce(l);
   const uint64_t changes = shard_changes(l->shared->e), now_ms = monotonic_ms();
   if (changes != l->known_changes) atomic_store(&l->shared->refetch, true); /* an old map may now have an effect */
   if (changes != before) l->describe_at_ms = least(l->describe_at_ms, now_ms + APPLY_WAIT_MS);

@@ -13,7 +13,7 @@
 #define TICK_MS 250u
 #define ROUND_MS 1000u     /* between polls of a reachable shard; an unreachable one is polled at each tick */
 #define EXTRA_ROUND_MS 50u /* the least time between the rounds of shard_peers_poll_now */
-#define ANNOUNCE_MS 2000u  /* for which new addresses must stay the same */
+#define ANNOUNCE_MS 1000u  /* for which new addresses must stay the same */
 #define UNSERVED_MS 4000u  /* for which a lack of slots must stay the same, because the reports differ in age */
 #define REMOVED_MS 600000u /* after which an unreachable shard that is removed is no longer polled */
 /* Each wake-up looks at all nodes. A pause of a millisecond for this many nodes lets it handle many replies. */
@@ -253,6 +253,7 @@ static void look_at_own_shard(struct poller *p) {
   shared->unserved_slots = unserved;
   snprintf(shared->addresses, sizeof shared->addresses, "%s", announces ? p->addresses : "");
   pthread_mutex_unlock(&shared->mu);
+  if (announces) service_wake(&shared->learner);
 }
 
 /* ---- polling --------------------------------------------------------------------------------------- */

@@ -483,6 +483,7 @@ class Clusters(Case):
             self.assertEqual(b.slot_get(12182), d.records.Slot(d.SLOT_ELSEWHERE, "a", first))
             self.assertEqual((a.slot_get(12182).state, a.shard_status_get().served_slots), (d.SLOT_SERVED, d.SLOTS))
             self.assertEqual([(s.name, s.own, s.slots) for s in b.shard_list()], [("a", 0, d.SLOTS), ("b", 1, 0)])
+        self.assertEqual(self.open("a", read_only=True).shard_status_get().name, "a")
 
     def test_policies_residency_and_erasure(self):
         db = self.open(region="in", listen=address())
