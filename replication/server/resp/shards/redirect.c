@@ -228,7 +228,6 @@ enum redirect_verdict redirect_check(struct conn *c, const struct cmd *whole, co
   if (is_exec && verdict == REDIRECT_NONE && w->redirected.any && w->redirected.slot == c->cluster.used.slot)
     w->refused = true;
   if (verdict != REDIRECT_REFUSED) return verdict;
-  c->quit |= c->txn.group;
   if (is_exec) txn_leave(c);
   return cmd_is(&cmd, 0, "watch") ? note_redirected_watch(c) : verdict;
 }

@@ -21,6 +21,9 @@ static enum handled cmd_dw_relay(struct conn *c, const struct cmd *cmd) {
   const struct buf items = {(uint8_t *)(uintptr_t)cmd->argv[1], cmd->argl[1], cmd->argl[1]};
   const bool from_follower = cmd->argc == 3 && cmd_is(cmd, 2, "FOLLOWER");
   if (cmd->argc > 2 && !from_follower) return conn_error(c, SYNTAX_ERROR);
+  const struct user_record *user = user_is(c->access.login.user);
+  if (user && !((user_has(user, PERM_ADMIN) || user_has(user, PERM_LINK)) && user_may_channel(user, "*", 1, true)))
+    return conn_error(c, "NOPERM the user with which a shard logs in needs admin or link, and access to all channels");
   if (!shard_in_use(s->e)) return conn_error(c, "ERR this cluster is not a shard");
   if (!are_valid(&items)) return conn_error(c, "ERR the list of messages is invalid");
   if (server_role(s) != DW_PRIMARY || loop_view(c->l, false)->fenced) {
@@ -40,7 +43,7 @@ static enum handled cmd_dw_relay(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.relay", -2, CMD_BAD_MULTI | CMD_SECRET, PERM_LINK | EVERY_KEY, cmd_dw_relay, NULL, NO_KEY, "dabbawal", "messages [FOLLOWER]", "Used by shards to pass the messages of PUBLISH to each other.", "Not in Redis."),
+    COMMAND("dw.relay", -2, CMD_BAD_MULTI | CMD_SECRET, PERM_WRITE, cmd_dw_relay, NULL, NO_KEY, "dabbawal", "messages [FOLLOWER]", "Used by shards to pass the messages of PUBLISH to each other. The user also needs admin or link, and all channels.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(relay_commands, specs);

@@ -103,9 +103,7 @@ static void update_primary(const dw_status *v, struct shard_view *view) {
     view->epoch = v->epoch;
     view->is_reachable = true;
   } else if (*address && strcmp(address, view->primary.address) != 0) {
-    view->primary = node_at(0, address, 0);
-    for (unsigned i = 0; i < view->follower_count; i++)
-      if (strcmp(address, view->followers[i].address) == 0) view->primary = view->followers[i];
+    view->primary = node_at(v->primary_node, address, 0);
   }
 }
 
