@@ -36,7 +36,7 @@ FILTERED = [
 
 # These find their keys while they run, and check them then. Their features' tests cover that.
 CHECK_LATER = """
-    exec dw.once dw.prepare dw.commit dw.abort dw.decision dw.confirm dw.cancel dw.conflicts|show dw.conflicts|restore client|tracking
+    exec dw.once dw.prepare dw.commit dw.abort dw.decision dw.conflicts|show dw.conflicts|restore client|tracking
     subscribe psubscribe
 """
 
@@ -44,12 +44,12 @@ CHECK_LATER = """
 NO_KEYS = """
     acl|cat acl|deluser acl|getuser acl|list acl|log acl|setuser acl|users acl|whoami auth client|caching client|getname client|getredir
     client|id client|info client|kill client|no-evict client|no-touch client|reply client|setinfo client|setname client|trackinginfo
-    client|unblock cluster command|count command|docs command|getkeys command|getkeysandflags command|info command|list config|get
+    client|unblock command|count command|docs command|getkeys command|getkeysandflags command|info command|list config|get
     config|resetstat config|rewrite config|set discard dw.anchors dw.booked dw.bulk dw.cluster|set dw.config|reload dw.config|reset
     dw.config|set dw.config|show dw.declarecopy dw.drill|end dw.drill|isolate dw.drill|restore dw.drill|start dw.drill|verdict
     dw.erase|status dw.erasuremark dw.feed|ack dw.feed|close dw.feed|create dw.feed|remove
     dw.follow dw.forget dw.goon dw.group dw.hold dw.keys dw.lsn function|dump function|kill function|list
-    dw.member|add dw.member|list dw.member|remove dw.member|set dw.merge|name dw.migration|state dw.mode dw.outcome dw.promote dw.read dw.readpoint
+    dw.member|add dw.member|list dw.member|remove dw.member|set dw.merge|name dw.migration|state dw.mode dw.promote dw.read dw.readpoint
     dw.rejoin dw.repeating dw.replayed dw.residency|check dw.residency|forget dw.routed dw.served dw.token dw.upgrade dw.wait echo hello
     latency|doctor latency|graph latency|histogram latency|history latency|latest latency|reset memory|malloc-stats memory|purge
     memory|stats module|list multi ping publish pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub
@@ -57,6 +57,8 @@ NO_KEYS = """
     sentinel|ckquorum sentinel|get-master-addr-by-name sentinel|master sentinel|masters sentinel|myid sentinel|replicas
     sentinel|sentinels sentinel|slaves slowlog|len slowlog|reset spublish ssubscribe sunsubscribe time unsubscribe unwatch wait
     acl|dryrun client|capa failover sentinel|failover sentinel|get-primary-addr-by-name sentinel|primaries sentinel|primary waitaof
+    asking cluster|countkeysinslot cluster|getkeysinslot cluster|info cluster|keyslot cluster|myid cluster|myshardid cluster|nodes
+    cluster|shards cluster|slots dw.relay
 """
 
 

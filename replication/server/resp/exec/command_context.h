@@ -18,7 +18,6 @@
 #include "replication/server/resp/exec/handlers.h"
 #include "replication/server/resp/exec/overlay.h"
 #include "replication/server/resp/protocol/codec.h"
-#include "replication/server/resp/shards/command_slots.h"
 
 #define VALUE_FRAMING_BYTES 32u /* the most bytes that a reply has around one value */
 
@@ -56,7 +55,6 @@ struct key_command {
   long long keys_walked;            /* how many keys the job's KEYS, SCAN, DBSIZE and RANDOMKEY have examined */
   struct waiter *waiter;            /* NULL: the command may not wait for keys (blocking/key_block.h) */
   bool has_blocked;                 /* it has asked that waiter to wait */
-  struct used_slots used;           /* on a shard: the job's slots, and those that its scripts have used */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read or write. Returns DW_OK,

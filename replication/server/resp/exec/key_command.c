@@ -498,7 +498,7 @@ static int run_commands(struct job *j, struct key_command *e) {
   j->was_refused = false;
   if (j->libraries.needed) job_libraries_begin_run(&j->libraries);
   e->db = j->db;
-  e->used = j->used;
+  j->used_in_run = j->used;
   e->sums = e->log ? &sums : NULL;
   int rc = j->array ? resp_array(e->reply, j->count) : DW_OK;
   for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {

@@ -18,6 +18,7 @@
 #include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/functions/job_libraries.h"
 #include "replication/server/resp/pubsub/message_id.h"
+#include "replication/server/resp/shards/command_slots.h"
 
 /* Runs one command, and turns DW_WRONG_TYPE into its reply. */
 int key_command_run(key_command_fn, struct key_command *, const struct cmd *);
@@ -54,6 +55,7 @@ struct job {
   struct resp_server *server;        /* set by job_attach */
   bool routed;                       /* the client is a router */
   struct used_slots used;            /* on a shard: the slots of the keys that its commands name */
+  struct used_slots used_in_run;     /* those, and the slots that the scripts of this run have used */
   struct write_stream *stream;       /* the connection's */
   struct user *user;                 /* a reference to the user whose permissions scripts have; NULL: no restrictions */
   const struct conn *audit_conn;     /* the connection to name in the audit log if a script is denied a command */

@@ -243,7 +243,7 @@ int redirect_check_channel(dw_engine *e, const uint8_t *sharded_channel, size_t 
 
 int redirect_check_script_command(struct key_command *e, const struct cmd *cmd, const struct cmd_spec *spec) {
   if (e->job->used.several) return DW_OK; /* may_span_slots has allowed that */
-  command_add_slots(cmd, spec, &e->used);
-  if (!e->used.several) return DW_OK;
+  command_add_slots(cmd, spec, &e->job->used_in_run);
+  if (!e->job->used_in_run.several) return DW_OK;
   return dw_fail_slot(dw_fail(DW_WRONG_SHARD, "the script has used keys of several slots"), SEVERAL_SLOTS);
 }
