@@ -19,7 +19,7 @@ enum slot_service shard_slot_service(dw_engine *e, uint16_t slot) {
   if (!shard_in_use(e)) return SLOT_SERVED;
   const struct live_slot *s = live_slot(e, slot);
   const enum slot_role role = s->role;
-  if (role == ROLE_ELSEWHERE) return SLOT_ELSEWHERE;
+  if (role == ROLE_ELSEWHERE || role == ROLE_OUTDATED) return SLOT_ELSEWHERE;
   if (role == ROLE_LOST || !shard_is_confirmed(e)) return SLOT_UNSERVED;
   return role == ROLE_OWNER && s->since <= engine_applied_lsn(e) ? SLOT_SERVED : SLOT_ARRIVING;
 }
@@ -51,7 +51,8 @@ static bool may_serve(dw_engine *e) {
 
 static bool shows_slot(dw_engine *e, uint16_t slot, struct read_position at) {
   const struct live_slot *s = live_slot(e, slot);
-  if (s->role == ROLE_OWNER) return s->since <= at.lsn;
+  const enum slot_role role = s->role;
+  if (role == ROLE_OWNER || role == ROLE_OUTDATED) return s->since <= at.lsn;
   return at.is_exact && s->since <= at.lsn && at.lsn < s->until;
 }
 

@@ -64,7 +64,7 @@ static int decode(const struct record_search *search, const char *value, size_t 
 }
 
 static enum slot_role role_of(const struct shard_map *m, const struct slot *s) {
-  if (s->state == SLOT_OWNED) return ROLE_OWNER;
+  if (s->state == SLOT_OWNED) return s->owner == m->self ? ROLE_OWNER : ROLE_OUTDATED;
   if (s->state == SLOT_IMPORTING && m->import.phase == IMPORT_READY) return ROLE_READY;
   return s->owner == m->self ? ROLE_LOST : ROLE_ELSEWHERE;
 }

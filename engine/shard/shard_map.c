@@ -166,7 +166,7 @@ static void get_slots(struct reader *r, struct shard_map *m) {
     s.is_wanted = get_number(r, 1);
     s.since = get_number(r, UINT64_MAX);
     s.until = get_number(r, UINT64_MAX);
-    r->failed |= end == slot || (s.state == SLOT_OWNED && s.owner != m->self);
+    r->failed |= end == slot;
     while (slot < end) m->slots[slot++] = s;
   }
 }

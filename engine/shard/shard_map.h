@@ -35,7 +35,7 @@ struct shard_entry {
 /* What this shard does with a slot. The numbers are stored. */
 enum slot_state {
   SLOT_FOREIGN,   /* it has none of the slot's keys */
-  SLOT_OWNED,     /* it serves the slot */
+  SLOT_OWNED,     /* it serves the slot if it is confirmed; if not, `owner` may name another shard */
   SLOT_IMPORTING, /* it is copying the keys from the owner */
   SLOT_RETAINED,  /* it has given the slot away, and keeps the keys until the new owner has archived them */
   SLOT_GARBAGE    /* it is deleting the keys */

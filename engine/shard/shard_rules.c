@@ -263,6 +263,14 @@ static int confirm(const struct change *c) {
       return dw_fail(DW_CONFLICT, "the shard %s has not stored the new entry of %s yet", name_of(other), own->name);
     take_newer_slots(c, other);
   }
+  EACH_SLOT(slot) {
+    struct slot *s = &c->map->slots[slot];
+    if (s->state != SLOT_OWNED || s->owner == c->map->self) continue;
+    if (map_from(c, s->owner)) /* that shard was restored too, and no longer has the slot */
+      s->owner = c->map->self;
+    else
+      set_owner(c, s, s->owner, s->generation + 1);
+  }
   own->is_pending = false;
   own->revision++;
   return DW_OK;
@@ -304,17 +312,21 @@ static int announce(const struct change *c) {
   return set_addresses(c);
 }
 
-/* Only forced claims can give two shards one generation. The name then decides. */
+/* Only forced claims can give two shards one generation. The name then decides.
+ *
+ * An unconfirmed shard notes only where to redirect clients. It may be a copy that an operator wants to read, or one of a
+ * restored deployment whose originals still run. */
 static void learn_slots(const struct change *c, const struct shard_map *other) {
   const int owner = shard_map_find(c->map, name_of(other));
-  const bool wins_ties = strcmp(name_of(other), name_of(c->map)) < 0;
+  const bool wins_ties = strcmp(name_of(other), name_of(c->map)) < 0, is_confirmed = shard_map_names(c->map, c->history);
   EACH_SLOT(slot) {
     const struct slot *theirs = &other->slots[slot];
     struct slot *s = &c->map->slots[slot];
     if (theirs->state != SLOT_OWNED || theirs->generation < s->generation) continue;
     if (theirs->generation == s->generation && s->state == SLOT_OWNED && !wins_ties) continue;
-    set_owner(c, s, owner, theirs->generation);
-    if (s->state == SLOT_RETAINED && other->is_archived && shard_map_names(c->map, c->history)) s->state = SLOT_GARBAGE;
+    s->owner = (uint8_t)owner;
+    if (is_confirmed) set_owner(c, s, owner, theirs->generation);
+    if (is_confirmed && s->state == SLOT_RETAINED && other->is_archived) s->state = SLOT_GARBAGE;
   }
 }
 

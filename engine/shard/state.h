@@ -13,7 +13,7 @@
 #define SHARD_MAP_KEY "shard-map" /* in NS_CLUSTER */
 
 /* What readers need of one slot. A change stores `role` last, and a reader loads it first. */
-enum slot_role { ROLE_ELSEWHERE, ROLE_OWNER, ROLE_READY, ROLE_LOST };
+enum slot_role { ROLE_ELSEWHERE, ROLE_OWNER, ROLE_READY, ROLE_LOST, ROLE_OUTDATED /* an unconfirmed owner that knows a newer one */ };
 struct live_slot {
   _Atomic uint8_t role;
   _Atomic dw_lsn since, until;

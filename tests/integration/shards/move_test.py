@@ -4,6 +4,7 @@
 import itertools
 import random
 import re
+import shutil
 import struct
 import sys
 import time
@@ -180,6 +181,22 @@ def the_source_keeps_its_copy_until_the_target_has_archived(processes):
     assert a.primary.metric("shard_deleted_keys_total") == [10]
 
 
+def a_copy_redirects_but_keeps_its_keys(processes):
+    shards = Shards(processes)
+    a, b = shards.start("a", "b")
+    a.call("SET", "{t}k", "old")
+    copy = Node(processes, "copy")
+    shutil.copytree(a.primary.stop().dir, copy.dir)
+    a.primary.start()
+    shards.move(SLOT, b)
+    copy.start()
+    eventually("the redirect", lambda: copy.ask("GET", "{t}k"), lambda reply: reply == f"MOVED {SLOT} {b.addresses}")
+    says(copy.ask("SET", key_in(0), "v"), "CLUSTERDOWN")
+    copy.call("DW.SHARD", "LEAVE", "FORCE")
+    assert eventually("the key", lambda: copy.ask("GET", "{t}k"), lambda reply: reply == "old")
+    assert a.call("SET", key_in(0), "v") == "OK"
+
+
 def freeze(a, b):
     """Acts as the target `b`, and returns the connection that has the export."""
     target = a.primary.connect()
@@ -220,4 +237,5 @@ def a_write_that_meets_the_freeze_is_redirected(processes):
 
 play(all_types_arrive_exactly_under_load, keys_expire_at_the_target, tokens_and_reservations_move_with_their_keys,
      a_flush_touches_only_the_keys_of_its_shard, a_cancelled_move_leaves_nothing_behind, a_move_survives_the_failover_of_each_side,
-     the_source_keeps_its_copy_until_the_target_has_archived, a_release_needs_an_unbroken_freeze, a_write_that_meets_the_freeze_is_redirected)
+     the_source_keeps_its_copy_until_the_target_has_archived, a_release_needs_an_unbroken_freeze, a_write_that_meets_the_freeze_is_redirected,
+     a_copy_redirects_but_keeps_its_keys)
