@@ -31,7 +31,7 @@ enum metadata_origin {
 };
 /* Puts a copy of the metadata under the key, for the cluster of the batch's value tag. `id` is the copy's, and is empty
  * for a small collection. Errors: those of batch_put_head, DW_CORRUPT. */
-int collection_put_metadata_copy(dw_batch *, uint8_t ns, struct slice key, const struct value_head *, struct slice metadata,
-                                 struct slice id, enum metadata_origin);
+int collection_put_metadata_copy(dw_batch *, uint8_t ns, struct slice key, const struct value_head *,
+                                 struct slice metadata, struct slice id, enum metadata_origin);
 
 #endif

@@ -153,8 +153,7 @@ static bool may_have_locks(const dw_engine *e) {
 bool conditional_writes_active(const dw_engine *e, const struct request_list *group) {
   return e->conditional_writes->on || group->deciding || long_writes_exist(&e->conditional_writes->long_writes) ||
          e->conditional_writes->trigger.in_use || may_have_locks(e) || may_have_trigger(e, e->applied.lsn) ||
-         restricts_keys(e) ||
-         atomic_load_explicit(&e->conditional_writes->asked, memory_order_relaxed);
+         restricts_keys(e) || atomic_load_explicit(&e->conditional_writes->asked, memory_order_relaxed);
 }
 
 static void answer_later(struct write_request *r, int rc, dw_lsn repeats, dw_lsn after) {

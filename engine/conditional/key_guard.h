@@ -1,5 +1,5 @@
-/* A module can limit which keys of the databases this cluster serves. Gets fail for the other keys, iterators skip them,
- * and the log leader refuses writes to them. Reads that show expired keys are not limited, because they serve
+/* A module can limit which keys of the databases this cluster serves. Gets fail for the other keys, iterators skip
+ * them, and the log leader refuses writes to them. Reads that show expired keys are not limited, because they serve
  * background jobs that need all stored data. */
 #ifndef DW_ENGINE_CONDITIONAL_KEY_GUARD_H
 #define DW_ENGINE_CONDITIONAL_KEY_GUARD_H

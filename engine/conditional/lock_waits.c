@@ -68,7 +68,8 @@ bool lock_waits_has_waited(const struct write_request *r) {
 int lock_waits_fail(const dw_engine *e, const struct write_request *r) {
   const enum long_wait kind = long_wait_of(&r->lock_holder);
   const struct key_guard *guard = key_guard_of(e);
-  if (kind == LONG_WAIT_FOR_TRIGGER) return (guard ? guard->waited_in_vain : engine_write_trigger(e)->ops->waited_in_vain)();
+  if (kind == LONG_WAIT_FOR_TRIGGER)
+    return (guard ? guard->waited_in_vain : engine_write_trigger(e)->ops->waited_in_vain)();
   if (kind)
     return dw_fail(DW_TIMEOUT, "nothing was written: %s; try again",
                    kind == LONG_WAIT_FOR_SLOT

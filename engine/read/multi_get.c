@@ -125,8 +125,12 @@ int engine_point_iter(struct engine_point *p, uint8_t ns, const dw_range *range,
   if (rc == DW_OK && !p->store) rc = begin(p);
   if (rc == DW_OK) rc = p->snap->ops->snap_iter(p->snap, ns, &r, &it);
   if (rc) return rc;
-  const struct snap_point at = {
-      .ref = p->ref, .snap = p->snap, .point.lsn = p->applied, .now_ms = stored ? 0 : engine_point_now_ms(p), .e = p->e, .shows_all = stored};
+  const struct snap_point at = {.ref = p->ref,
+                                .snap = p->snap,
+                                .point.lsn = p->applied,
+                                .now_ms = stored ? 0 : engine_point_now_ms(p),
+                                .e = p->e,
+                                .shows_all = stored};
   rc = snap_point_adopt(&at, ns, engine_holders(p->e), it, out);
   if (rc == DW_OK) iter_show_collections(*out, true);
   return rc;

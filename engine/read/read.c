@@ -104,7 +104,8 @@ __attribute__((noinline)) static int finish_split_look(struct store *store, stru
 }
 
 /* The guard is asked again if the key is missing, because it may have been withdrawn and deleted during the read. */
-__attribute__((noinline)) static int look_guarded(dw_engine *e, struct store *store, struct read_plain *p, const uint8_t *key, size_t klen) {
+__attribute__((noinline)) static int look_guarded(dw_engine *e, struct store *store, struct read_plain *p,
+                                                  const uint8_t *key, size_t klen) {
   const struct slice name = {key + 1, klen - 1};
   const struct read_position at = {.lsn = e->applied_lsn};
   int rc = key_guard_check_read(e, key[0], name, at);

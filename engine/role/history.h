@@ -26,7 +26,7 @@ struct history_state {
 dw_history history_get(dw_engine *);
 /* Returns the last gap before the epoch, and sets *epoch to its first epoch. Both are 0 if none is known. */
 dw_history_gap history_gap_before(dw_engine *, uint64_t *epoch);
-bool history_unverified(dw_engine *); /* takes no lock */
+bool history_unverified(dw_engine *);          /* takes no lock */
 uint64_t history_gap_epoch(const dw_engine *); /* as in dw_history; takes no lock */
 /* Also true if this node began the last epoch of its log, but in a directory that has since been replaced. */
 bool history_may_lack_writes(dw_engine *);

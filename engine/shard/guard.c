@@ -35,8 +35,9 @@ static int refuse(dw_engine *e, uint16_t slot) {
   } else {
     (void)dw_fail(DW_WRONG_SHARD, "nothing was done: this shard does not serve the key's slot %u, because %s", slot,
                   service != SLOT_UNSERVED ? "the slot has only just arrived; try again"
-                  : shard_is_confirmed(e)  ? "a restore has lost it; see `dabbawal shard claim`"
-                                           : "it was restored, copied, promoted by force or replaced; see `dabbawal shard confirm`");
+                  : shard_is_confirmed(e)
+                      ? "a restore has lost it; see `dabbawal shard claim`"
+                      : "it was restored, copied, promoted by force or replaced; see `dabbawal shard confirm`");
   }
   pthread_mutex_unlock(&s->mu);
   return dw_fail_slot(DW_WRONG_SHARD, slot);
@@ -104,8 +105,7 @@ int shard_restart_moves(struct write_view *v) {
 /* A reservation belongs to its counter, even if the commit does not change that. */
 static int check_operation(struct write_view *v, const struct wal_op *op) {
   struct slice key = {op->key + 1, op->klen - 1};
-  if (op->key[0] == NS_RESERVATIONS)
-    return shard_reservation_key(op, &key) ? check_change(v, key) : DW_OK;
+  if (op->key[0] == NS_RESERVATIONS) return shard_reservation_key(op, &key) ? check_change(v, key) : DW_OK;
   if (op->key[0] != NS_USER)
     return ns_is_database(op->key[0]) && op->type == OP_PUT
                ? dw_fail(DW_INVALID, "nothing was written: a shard has only the database 0")

@@ -59,7 +59,8 @@ static int decode(const struct record_search *search, const char *value, size_t 
   struct shard_map *m = *decoded = shard_map_create();
   if (!m || !s->slots) return dw_fail_nomem(sizeof *m);
   const int rc = shard_map_decode(value, n, m);
-  m->is_confirmed = shard_map_names(m, (struct shard_history){search->cluster_id, m->shards[m->self].history.gap_epoch});
+  m->is_confirmed =
+      shard_map_names(m, (struct shard_history){search->cluster_id, m->shards[m->self].history.gap_epoch});
   return rc;
 }
 
@@ -132,8 +133,8 @@ static void thawed(void *arg, int rc, dw_lsn lsn) {
 
 #define THAW_RETRY_NS 20000000u
 
-/* The thaw logs nothing, but it is admitted like any write. Missing followers rule out the sync mode, and a missing lease
- * rules out the async mode, so it tries both in turn. */
+/* The thaw logs nothing, but it is admitted like any write. Missing followers rule out the sync mode, and a missing
+ * lease rules out the async mode, so it tries both in turn. */
 static void thaw_if_due(dw_engine *e, bool has_log) {
   struct shard *s = shard_of(e);
   uint64_t due_ns = s->thaw_due_ns;

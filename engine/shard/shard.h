@@ -1,6 +1,6 @@
-/* The module that makes a cluster a shard. It keeps the shard map (shard_map.h) as a system record, and lets the cluster
- * serve only the keys of its own slots. Other keys get DW_WRONG_SHARD, with the slot in dw_error()->slot. Keys of the
- * databases 1 to 15 get DW_INVALID. Any thread may call these functions, unless a comment says otherwise. */
+/* The module that makes a cluster a shard. It keeps the shard map (shard_map.h) as a system record, and lets the
+ * cluster serve only the keys of its own slots. Other keys get DW_WRONG_SHARD, with the slot in dw_error()->slot. Keys
+ * of the databases 1 to 15 get DW_INVALID. Any thread may call these functions, unless a comment says otherwise. */
 #ifndef DW_ENGINE_SHARD_SHARD_H
 #define DW_ENGINE_SHARD_SHARD_H
 
@@ -11,11 +11,12 @@
 
 bool shard_in_use(const dw_engine *);
 bool shard_is_confirmed(dw_engine *);
-uint64_t shard_changes(const dw_engine *); /* rises whenever another map takes effect */
+uint64_t shard_changes(const dw_engine *);  /* rises whenever another map takes effect */
 uint64_t shard_releases(const dw_engine *); /* rises whenever this shard stops serving a slot */
 
-/* `changed` is called whenever another map takes effect, and at once if the cluster is a shard. It runs with the engine's
- * locks held, so it may only start or wake a thread. The caller owns the struct until shard_unlisten has returned. */
+/* `changed` is called whenever another map takes effect, and at once if the cluster is a shard. It runs with the
+ * engine's locks held, so it may only start or wake a thread. The caller owns the struct until shard_unlisten has
+ * returned. */
 struct shard_listener {
   void (*changed)(void *arg);
   void *arg;

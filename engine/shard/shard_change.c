@@ -48,7 +48,8 @@ int shard_map_put(struct write_view *v, const struct shard_map *m, dw_batch *out
   if (rc == DW_OK) rc = features_require(write_view_engine(v), out, BLOCK_FEATURE_SHARDING);
   if (rc == DW_OK) rc = shard_map_encode(m, &bytes);
   if (rc == DW_OK)
-    rc = batch_put_in(out, NS_CLUSTER, SHARD_MAP_KEY, strlen(SHARD_MAP_KEY), bytes.len ? bytes.data : (uint8_t *)"", bytes.len);
+    rc = batch_put_in(out, NS_CLUSTER, SHARD_MAP_KEY, strlen(SHARD_MAP_KEY), bytes.len ? bytes.data : (uint8_t *)"",
+                      bytes.len);
   buf_free(&bytes);
   write_view_end_group(v);
   write_trigger_wake(v);
@@ -115,14 +116,16 @@ int shard_commit_safely(dw_engine *e, const struct conditional_write *write, dw_
   int rc = conditional_write(e, &(dw_write_options){.durability = DW_DURABILITY_DISK}, NULL, write, &commit.lsn);
   if (lsn) *lsn = commit.lsn;
   if (rc || !commit.lsn || (rc = failover_safety_await(e, &commit, 0)) == DW_OK) return rc;
-  return dw_fail_in_doubt(dw_fail_prefix(rc, "the shard map has changed, but a failover could still undo that"), commit.lsn);
+  return dw_fail_in_doubt(dw_fail_prefix(rc, "the shard map has changed, but a failover could still undo that"),
+                          commit.lsn);
 }
 
 int shard_await_safety(dw_engine *e) {
   struct engine_positions now;
   engine_positions(e, &now);
   int rc = now.durable_lsn < now.applied.lsn ? dw_sync(e, NULL) : DW_OK;
-  if (rc == DW_OK) rc = failover_safety_await(e, &(struct awaited_commit){now.applied.lsn, now.epoch, failover_safe_copies(e)}, 0);
+  if (rc == DW_OK)
+    rc = failover_safety_await(e, &(struct awaited_commit){now.applied.lsn, now.epoch, failover_safe_copies(e)}, 0);
   return rc ? dw_fail_prefix(rc, "a hand-over needs enough followers that no failover can undo it") : DW_OK;
 }
 

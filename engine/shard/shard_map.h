@@ -1,5 +1,5 @@
-/* The shard map: what one shard knows about the deployment. Each shard keeps its own in its log. README.md has the rules.
- * The functions are pure. A map takes about half a megabyte, so do not put one on the stack. */
+/* The shard map: what one shard knows about the deployment. Each shard keeps its own in its log. README.md has the
+ * rules. The functions are pure. A map takes about half a megabyte, so do not put one on the stack. */
 #ifndef DW_ENGINE_SHARD_SHARD_MAP_H
 #define DW_ENGINE_SHARD_SHARD_MAP_H
 
@@ -7,8 +7,8 @@
 #include "engine/shard/slots.h"
 #include "wal/base/hash.h"
 
-#define MAX_SHARDS 128u       /* names in a deployment, including those of removed shards */
-#define SHARD_NAME_BYTES 33u  /* with the terminator. A name has letters, digits, _ and - */
+#define MAX_SHARDS 128u        /* names in a deployment, including those of removed shards */
+#define SHARD_NAME_BYTES 33u   /* with the terminator. A name has letters, digits, _ and - */
 #define SHARD_LOGIN_BYTES 129u /* of a user's name, with the terminator */
 
 /* Tells a cluster from its restored copies, and from itself before a forced promotion or a start from a copy. */
@@ -84,13 +84,13 @@ struct shard_map {
 };
 
 struct shard_map *shard_map_create(void); /* zeroed; the caller frees it. NULL: out of memory, with a message */
-int shard_map_encode(const struct shard_map *, struct buf *out);         /* appends; DW_NO_MEMORY */
-int shard_map_decode(const void *bytes, size_t n, struct shard_map *);   /* DW_CORRUPT, DW_UNSUPPORTED */
-int shard_map_find(const struct shard_map *, const char *name);          /* returns the index, or -1 */
+int shard_map_encode(const struct shard_map *, struct buf *out);       /* appends; DW_NO_MEMORY */
+int shard_map_decode(const void *bytes, size_t n, struct shard_map *); /* DW_CORRUPT, DW_UNSUPPORTED */
+int shard_map_find(const struct shard_map *, const char *name);        /* returns the index, or -1 */
 /* Returns true if the map has the entry of another shard in this incarnation. */
 bool shard_map_knows(const struct shard_map *, const struct shard_entry *);
 bool shard_name_is_valid(const char *name);
-bool shard_map_names(const struct shard_map *, struct shard_history);    /* computes `is_confirmed` */
+bool shard_map_names(const struct shard_map *, struct shard_history); /* computes `is_confirmed` */
 /* Returns the number of slots in this state. `out` may be NULL. */
 unsigned shard_map_slots(const struct shard_map *, enum slot_state, struct slot_set *out);
 

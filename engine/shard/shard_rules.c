@@ -30,7 +30,8 @@ static const char *name_of(const struct shard_map *m) {
 
 static int require_confirmed(const struct change *c) {
   if (shard_map_names(c->map, c->history)) return DW_OK;
-  return dw_fail(DW_INVALID, "the shard %s was restored, copied, promoted by force or replaced; run `dabbawal shard confirm` first",
+  return dw_fail(DW_INVALID,
+                 "the shard %s was restored, copied, promoted by force or replaced; run `dabbawal shard confirm` first",
                  name_of(c->map));
 }
 
@@ -67,7 +68,8 @@ static int copy_text(char *out, size_t cap, const char *text, const char *what) 
 
 static int set_addresses(const struct change *c) {
   if (!c->step->addresses[0]) return dw_fail(DW_INVALID, "a shard needs the address of at least one node");
-  return copy_text(own_entry(c)->addresses, sizeof own_entry(c)->addresses, c->step->addresses, "the list of addresses");
+  return copy_text(own_entry(c)->addresses, sizeof own_entry(c)->addresses, c->step->addresses,
+                   "the list of addresses");
 }
 
 /* The credentials name a directory, so they must not contain a path. */
@@ -195,7 +197,10 @@ static int remove_self(const struct change *c) {
     const struct slot *s = &c->map->slots[slot];
     if (s->state != SLOT_FOREIGN || s->is_wanted)
       return dw_fail(DW_CONFLICT, "the shard %s still %s the slot %u", name_of(c->map),
-                     s->state == SLOT_OWNED ? "owns" : s->is_wanted ? "has a planned move of" : "has a copy of", slot);
+                     s->state == SLOT_OWNED ? "owns"
+                     : s->is_wanted         ? "has a planned move of"
+                                            : "has a copy of",
+                     slot);
   }
   own_entry(c)->is_removed = true;
   own_entry(c)->revision++;
@@ -218,7 +223,8 @@ static int leave(const struct change *c) {
   bool is_alone = shard_map_slots(m, SLOT_OWNED, NULL) == SLOT_COUNT;
   for (unsigned i = 0; i < m->count; i++) is_alone &= i == m->self || m->shards[i].is_removed;
   if (!c->step->force && !own_entry(c)->is_removed && !m->is_leaving) {
-    if (!is_alone) return dw_fail(DW_INVALID, "the shard %s can leave only if it is removed, or the only shard", name_of(m));
+    if (!is_alone)
+      return dw_fail(DW_INVALID, "the shard %s can leave only if it is removed, or the only shard", name_of(m));
     if (require_confirmed(c)) return DW_INVALID;
   }
   if (m->import.phase) end_import(c, true);
@@ -238,7 +244,10 @@ static int replace(const struct change *c) {
   struct shard_entry *own = own_entry(c);
   if (rc) return rc;
   if (own->is_removed)
-    return dw_fail(DW_INVALID, "the shard %s has been removed from the deployment since; `dabbawal shard leave --force` makes this cluster an ordinary one", own->name);
+    return dw_fail(DW_INVALID,
+                   "the shard %s has been removed from the deployment since; `dabbawal shard leave --force` makes this "
+                   "cluster an ordinary one",
+                   own->name);
   if (!shard_history_equal(own->history, c->history)) {
     own->history = c->history;
     own->incarnation++;
@@ -314,11 +323,12 @@ static int announce(const struct change *c) {
 
 /* Only forced claims can give two shards one generation. The name then decides.
  *
- * An unconfirmed shard notes only where to redirect clients. It may be a copy that an operator wants to read, or one of a
- * restored deployment whose originals still run. */
+ * An unconfirmed shard notes only where to redirect clients. It may be a copy that an operator wants to read, or one of
+ * a restored deployment whose originals still run. */
 static void learn_slots(const struct change *c, const struct shard_map *other) {
   const int owner = shard_map_find(c->map, name_of(other));
-  const bool wins_ties = strcmp(name_of(other), name_of(c->map)) < 0, is_confirmed = shard_map_names(c->map, c->history);
+  const bool wins_ties = strcmp(name_of(other), name_of(c->map)) < 0,
+             is_confirmed = shard_map_names(c->map, c->history);
   EACH_SLOT(slot) {
     const struct slot *theirs = &other->slots[slot];
     struct slot *s = &c->map->slots[slot];

@@ -13,7 +13,13 @@
 #define SHARD_MAP_KEY "shard-map" /* in NS_CLUSTER */
 
 /* What readers need of one slot. A change stores `role` last, and a reader loads it first. */
-enum slot_role { ROLE_ELSEWHERE, ROLE_OWNER, ROLE_READY, ROLE_LOST, ROLE_OUTDATED /* an unconfirmed owner that knows a newer one */ };
+enum slot_role {
+  ROLE_ELSEWHERE,
+  ROLE_OWNER,
+  ROLE_READY,
+  ROLE_LOST,
+  ROLE_OUTDATED /* an unconfirmed owner that knows a newer one */
+};
 struct live_slot {
   _Atomic uint8_t role;
   _Atomic dw_lsn since, until;
@@ -67,7 +73,7 @@ void freeze_end(struct write_view *); /* lets the waiting writes go on */
 /* Reads the newest map in the log. The caller frees *out, also after an error. Has the errors of write_view_get. */
 int shard_map_in_log(struct write_view *, struct shard_map **out);
 int shard_map_put(struct write_view *, const struct shard_map *, dw_batch *out); /* also ends the group */
-struct shard_history shard_own_history(dw_engine *); /* takes the commit mutex */
+struct shard_history shard_own_history(dw_engine *);                             /* takes the commit mutex */
 /* Like conditional_write, but also waits until no failover can lose the commit. */
 int shard_commit_safely(dw_engine *, const struct conditional_write *, dw_lsn *lsn);
 

@@ -112,7 +112,9 @@ int reservation_adopt(struct write_view *v, dw_batch *out, struct reservation *r
   struct reservation ours = {.state = 0};
   uint8_t key[RESERVATION_DUE_BYTES];
   int rc = reservation_get(v, r->id, &ours);
-  const bool is_same = rc == DW_OK && (reservation_is_pending(&ours) || (ours.key.len == r->key.len && memcmp(ours.key.data, r->key.data, r->key.len) == 0));
+  const bool is_same =
+      rc == DW_OK && (reservation_is_pending(&ours) ||
+                      (ours.key.len == r->key.len && memcmp(ours.key.data, r->key.data, r->key.len) == 0));
   if (is_same) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(&ours, key));
   if (r->due_ms < write_view_now_ms(v)) r->due_ms = write_view_now_ms(v);
   if (rc == DW_NOT_FOUND || (rc == DW_OK && is_same)) rc = put_and_schedule(v, out, r, is_bound);
@@ -147,8 +149,7 @@ static int refund(struct write_view *v, dw_batch *out, const struct reservation 
   return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
-static int put_ended(struct write_view *v, dw_batch *out, struct reservation *r,
-                     enum reservation_state state) {
+static int put_ended(struct write_view *v, dw_batch *out, struct reservation *r, enum reservation_state state) {
   uint8_t key[RESERVATION_DUE_BYTES];
   const int rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
   const uint64_t now = write_view_now_ms(v), made = token_ms(r->id);
@@ -248,7 +249,9 @@ int reservation_look(dw_snapshot *s, struct reservation *r, bool *is_bound) {
   uint8_t key[RESERVATION_DUE_BYTES];
   struct value_head head;
   const int rc = engine_snapshot_look(s, NS_RESERVATIONS, key, id_key(r->id, key), &head, see_applied, r);
-  return rc ? rc : engine_snapshot_look(s, NS_RESERVATIONS, key, reservation_due_key(r, key), &head, see_applied_bound, is_bound);
+  return rc ? rc
+            : engine_snapshot_look(s, NS_RESERVATIONS, key, reservation_due_key(r, key), &head, see_applied_bound,
+                                   is_bound);
 }
 
 static int get_applied(dw_engine *e, const dw_token *id, struct reservation *r) {

@@ -14,7 +14,8 @@ int token_read_limit(struct write_view *v, const void *key, size_t klen, dw_toke
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-int token_raise_limit(struct write_view *v, dw_batch *out, const void *key, size_t klen, const uint8_t token[TOKEN_BYTES]) {
+int token_raise_limit(struct write_view *v, dw_batch *out, const void *key, size_t klen,
+                      const uint8_t token[TOKEN_BYTES]) {
   dw_token limit;
   const int rc = token_read_limit(v, key, klen, &limit);
   if (rc || memcmp(token, limit.bytes, TOKEN_BYTES) <= 0) return rc;
@@ -45,5 +46,6 @@ int token_adopt(struct write_view *v, dw_batch *out, const struct wal_op *op, co
   if (rc && rc != DW_NOT_FOUND) return rc;
   const bool says_more = rc == DW_NOT_FOUND || (theirs.kind == TOKEN_DONE && ours.kind != TOKEN_DONE);
   if (ours.lsn != theirs.lsn && (is_removal || !says_more)) return DW_OK;
-  return batch_add_op(out, &(struct batch_record){OP_PUT, op->key[0], op->key + 1, op->klen - 1, .val = op->val, .vlen = op->vlen});
+  return batch_add_op(
+      out, &(struct batch_record){OP_PUT, op->key[0], op->key + 1, op->klen - 1, .val = op->val, .vlen = op->vlen});
 }

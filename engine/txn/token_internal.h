@@ -24,7 +24,7 @@
 #include "wal/base/status.h"
 
 #define TOKEN_BYTES 16u
-#define TOKEN_FIXED_BYTES 9u /* the kind and the LSN, with which a record begins */
+#define TOKEN_FIXED_BYTES 9u     /* the kind and the LSN, with which a record begins */
 #define TOKEN_MIN_KEEP_MS 60000u /* the minimum retention, however many tokens there are */
 #define TOKEN_AHEAD_MS 3600000u  /* how far a token may be ahead of cluster time, to allow for clock skew */
 
@@ -83,11 +83,12 @@ int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *
 
 /* ---- tokens from another cluster (token_adopt.c) ----------------------------------------------------- */
 
-/* Takes the put of a token's record or removal record, whose LSN identifies the copy. It is left out if this cluster has
- * forgotten such old tokens, or has a record that says more. */
+/* Takes the put of a token's record or removal record, whose LSN identifies the copy. It is left out if this cluster
+ * has forgotten such old tokens, or has a record that says more. */
 int token_adopt(struct write_view *, dw_batch *out, const struct wal_op *, const dw_token *floor);
 /* Raises the token that is stored under this key of NS_CLUSTER. */
-int token_raise_limit(struct write_view *, dw_batch *out, const void *key, size_t klen, const uint8_t token[TOKEN_BYTES]);
+int token_raise_limit(struct write_view *, dw_batch *out, const void *key, size_t klen,
+                      const uint8_t token[TOKEN_BYTES]);
 int token_read_limit(struct write_view *, const void *key, size_t klen, dw_token *); /* all zero if there is none */
 /* Gets the first token that is certainly unused if it has no record: the higher of the two floors. */
 int token_known_from(struct write_view *, dw_token *);
@@ -109,7 +110,8 @@ int token_known_from(struct write_view *, dw_token *);
 
 /* Returns the token in a removal record's key, or NULL for another key of NS_CLUSTER. */
 static inline const uint8_t *token_of_removal_key(const uint8_t *key, size_t n) {
-  const bool is = n == TOKEN_REMOVAL_KEY_BYTES && memcmp(key, TOKEN_REMOVAL_PREFIX, sizeof TOKEN_REMOVAL_PREFIX - 1) == 0;
+  const bool is =
+      n == TOKEN_REMOVAL_KEY_BYTES && memcmp(key, TOKEN_REMOVAL_PREFIX, sizeof TOKEN_REMOVAL_PREFIX - 1) == 0;
   return is ? key + n - TOKEN_BYTES : NULL;
 }
 

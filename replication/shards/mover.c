@@ -170,7 +170,8 @@ static int store(struct run *r) {
   const struct slot_import *i = &r->import;
   const int rc = i->data.ops || i->records.ops ? commit(r, &i->data, import_decide, &r->import) : DW_OK;
   if (rc) return rc;
-  const uint64_t keys = r->machine.stage == MOVE_IN_SNAPSHOT ? i->keys : 0, bytes = i->data.body.len + i->records.body.len;
+  const uint64_t keys = r->machine.stage == MOVE_IN_SNAPSHOT ? i->keys : 0,
+                 bytes = i->data.body.len + i->records.body.len;
   r->progress.keys += keys, r->progress.total_keys += keys;
   r->progress.bytes += bytes, r->progress.total_bytes += bytes;
   return DW_OK;
@@ -178,7 +179,8 @@ static int store(struct run *r) {
 
 static void begin_import(struct run *r, dw_lsn attempt) {
   import_free(&r->import);
-  r->import = (struct slot_import){.slots = r->machine.slots, .attempt = attempt, .epoch = r->epoch, .tag = engine_value_tag(r->e)};
+  r->import = (struct slot_import){
+      .slots = r->machine.slots, .attempt = attempt, .epoch = r->epoch, .tag = engine_value_tag(r->e)};
   r->machine.attempt = attempt;
   r->machine.stage = MOVE_IN_SNAPSHOT;
   r->progress.keys = r->progress.bytes = r->progress.source_keys = r->frozen_ns = 0;
@@ -221,7 +223,8 @@ static int clean(struct run *r) {
     r->progress.deleted_keys += rc ? 0 : g->keys;
     publish(r);
   }
-  const struct shard_step cleaned = {SHARD_CLEANED, .slots = &g->slots, .attempt = g->failed_attempt, .epoch = r->epoch};
+  const struct shard_step cleaned = {SHARD_CLEANED, .slots = &g->slots, .attempt = g->failed_attempt,
+                                     .epoch = r->epoch};
   if (rc == DW_OK) rc = shard_change(r->e, &cleaned, NULL);
   garbage_free(g);
   return rc;

@@ -55,7 +55,8 @@ static int copy_part(struct snapshot_copy *c, struct translator *t, struct slice
 
 /* Readers of the log expect a collection either together with its key, or in commits of its own before the key. So one
  * that turns out not to fit is taken out of the batch again. */
-static int copy_collection(struct snapshot_copy *c, struct translator *t, struct slice id, size_t bytes, bool *is_whole) {
+static int copy_collection(struct snapshot_copy *c, struct translator *t, struct slice id, size_t bytes,
+                           bool *is_whole) {
   const size_t start = t->out.body.len;
   const uint32_t ops = t->out.ops;
   const bool is_first_part = !c->elements;

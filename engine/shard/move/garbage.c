@@ -36,8 +36,8 @@ static bool has_key(const struct garbage *g, const void *key, size_t n) {
 static int visit_reservation(struct garbage *g, struct slice key, struct slice value) {
   struct reservation r = {.state = 0};
   int rc = DW_OK;
-  if (reservation_id_of_key(key.data, key.n, r.id) && reservation_read((const char *)value.data, value.n, &r) == DW_OK &&
-      r.amount && has_key(g, r.key.data, r.key.len))
+  if (reservation_id_of_key(key.data, key.n, r.id) &&
+      reservation_read((const char *)value.data, value.n, &r) == DW_OK && r.amount && has_key(g, r.key.data, r.key.len))
     rc = reservation_forget(&g->deletes, &r);
   buf_free(&r.key);
   return rc;
@@ -61,7 +61,8 @@ static int scan_part(struct garbage *g, dw_iter *it) {
   for (unsigned scanned = 0; rc == DW_OK && dw_iter_valid(it); dw_iter_next(it), scanned++) {
     key.data = (const uint8_t *)dw_iter_key(it, &key.n);
     value.data = (const uint8_t *)dw_iter_value(it, &value.n);
-    if (scanned == SCAN_RECORDS || g->deletes.body.len >= COMMIT_BYTES) return buf_splice(&g->from, 0, g->from.len, &key, 1);
+    if (scanned == SCAN_RECORDS || g->deletes.body.len >= COMMIT_BYTES)
+      return buf_splice(&g->from, 0, g->from.len, &key, 1);
     rc = visit(g, parts[g->part], key, value);
   }
   if (rc || (rc = dw_iter_status(it))) return rc;

@@ -49,7 +49,8 @@ static bool accepts_record(const struct slot_import *i, struct slice key, const 
     return reservation_id_of_key(key.data, key.n, (uint8_t[RESERVATION_ID_BYTES]){0}) &&
            (!shard_reservation_key(op, &counter) || has_key(i, counter));
   if (op->key[0] == NS_CLUSTER && is_token_limit(key)) return op->vlen == TOKEN_BYTES;
-  const bool is_token = op->key[0] == NS_TOKENS ? key.n == TOKEN_BYTES : op->key[0] == NS_CLUSTER && token_of_removal_key(key.data, key.n);
+  const bool is_token = op->key[0] == NS_TOKENS ? key.n == TOKEN_BYTES
+                                                : op->key[0] == NS_CLUSTER && token_of_removal_key(key.data, key.n);
   return is_token && token_record_see(&token, (const char *)op->val, op->vlen) == DW_OK && token.lsn == i->attempt;
 }
 
@@ -73,7 +74,9 @@ int import_load(struct slot_import *i, const struct move_batch *batch) {
     const uint8_t ns = op.key[0];
     const struct slice key = {op.key + 1, op.klen - 1};
     const bool is_collection = ns == NS_ELEMENTS || ns == NS_OWNERS, is_data = is_collection || ns == NS_USER;
-    if (!(is_collection ? begins_with_own_id(i, key) : is_data ? accepts_key(i, key, &op) : accepts_record(i, key, &op)))
+    if (!(is_collection ? begins_with_own_id(i, key)
+          : is_data     ? accepts_key(i, key, &op)
+                        : accepts_record(i, key, &op)))
       return move_batch_damaged();
     rc = batch_add_op(is_data ? &i->data : &i->records,
                       &(struct batch_record){op.type, ns, key.data, key.n, .val = op.val, .vlen = op.vlen});
@@ -119,7 +122,8 @@ int import_decide(void *import, struct write_view *v, dw_batch *out) {
   if (s->spoiled_attempt == i->attempt) return shard_fail_spoiled();
   write_view_skip_guard(v);
   int rc = DW_OK;
-  for (uint32_t rest = i->features; rc == DW_OK && rest; rest &= rest - 1) rc = write_view_require_feature(v, out, rest & -rest);
+  for (uint32_t rest = i->features; rc == DW_OK && rest; rest &= rest - 1)
+    rc = write_view_require_feature(v, out, rest & -rest);
   for (unsigned first = 0; rc == DW_OK && first < 256; first++)
     if (i->has_ttl[first]) rc = ttl_add_hint(v, out, NS_USER, &(uint8_t){(uint8_t)first});
   if (rc == DW_OK) rc = add_records(i, v, out);

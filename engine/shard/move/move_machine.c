@@ -83,7 +83,8 @@ static enum move_action after_success(struct move_machine *m, enum move_action a
 static enum move_action after_failure(struct move_machine *m, enum move_action action, int rc, bool in_doubt) {
   m->is_secure = false;
   if (action == MOVE_SECURE || action == MOVE_FREEZE) return MOVE_FETCH;
-  if (action == MOVE_STORE && (rc == DW_TIMEOUT || rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_OVERLOADED || rc == DW_NO_SPACE))
+  if (action == MOVE_STORE &&
+      (rc == DW_TIMEOUT || rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_OVERLOADED || rc == DW_NO_SPACE))
     return MOVE_STORE;
   return action == MOVE_RELEASE && rc == DW_CONFLICT && !in_doubt ? step(m, SHARD_RESUME) : MOVE_WAIT;
 }

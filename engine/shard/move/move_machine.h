@@ -16,10 +16,10 @@ enum move_action {
   MOVE_RELEASE, /* export_release; keep the map */
   MOVE_ASK,     /* export_settle; keep the map */
   /* These are local. */
-  MOVE_STORE,     /* commit the loaded batch */
-  MOVE_SECURE,    /* wait until no failover can lose what is committed */
-  MOVE_STEP,      /* commit `step`, with the kept map as `others` if `has_answer` is set; SHARD_BEGIN sets `attempt` */
-  MOVE_CLEAN      /* one pass of garbage.h, and SHARD_CLEANED */
+  MOVE_STORE,  /* commit the loaded batch */
+  MOVE_SECURE, /* wait until no failover can lose what is committed */
+  MOVE_STEP,   /* commit `step`, with the kept map as `others` if `has_answer` is set; SHARD_BEGIN sets `attempt` */
+  MOVE_CLEAN   /* one pass of garbage.h, and SHARD_CLEANED */
 };
 
 /* It starts zeroed, and again in each epoch. */

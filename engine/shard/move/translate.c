@@ -82,8 +82,9 @@ int translate_key(struct translator *t, struct slice key, struct value_head head
   uint8_t room[2 * VARINT64_BYTES];
   if (head.first_reserved) head.first_reserved = MOVED_LSN;
   if (!head.type)
-    return value_needs_head(&head) ? batch_put_head(&t->out, t->out.tag, NS_USER, key.data, key.n, &head, value.data, value.n)
-                                   : batch_put_in(&t->out, NS_USER, key.data, key.n, value.data, value.n);
+    return value_needs_head(&head)
+               ? batch_put_head(&t->out, t->out.tag, NS_USER, key.data, key.n, &head, value.data, value.n)
+               : batch_put_in(&t->out, NS_USER, key.data, key.n, value.data, value.n);
   if (!collection_peek(&head, value.data, value.n, &summary)) return move_batch_damaged();
   const struct slice id = summary.id.n ? new_id(t, summary.id, room) : summary.id;
   if (summary.id.n && !id.n) return cannot_follow("renamed a key to another slot");
@@ -146,9 +147,10 @@ static bool is_named(struct slice key, const char *name) {
 int translate_record(struct translator *t, uint8_t ns, struct slice key, struct slice value) {
   if (ns == NS_RESERVATIONS) return translate_reservation(t, key, value);
   if (ns == NS_TOKENS || token_of_removal_key(key.data, key.n)) return put_token_record(t, ns, key, value);
-  const char *limit = is_named(key, CLUSTER_GIVEN_UP_KEY)                                        ? CLUSTER_GIVEN_UP_KEY
-                      : is_named(key, CLUSTER_TOKENS_KEY) || is_named(key, CLUSTER_MOVED_TOKENS_KEY) ? CLUSTER_MOVED_TOKENS_KEY
-                                                                                                 : NULL;
+  const char *limit = is_named(key, CLUSTER_GIVEN_UP_KEY) ? CLUSTER_GIVEN_UP_KEY
+                      : is_named(key, CLUSTER_TOKENS_KEY) || is_named(key, CLUSTER_MOVED_TOKENS_KEY)
+                          ? CLUSTER_MOVED_TOKENS_KEY
+                          : NULL;
   return limit ? batch_put_in(&t->out, NS_CLUSTER, limit, strlen(limit), value.data, value.n) : DW_OK;
 }
 
@@ -164,7 +166,8 @@ static struct slice key_of(const struct wal_op *op) {
 
 static struct slice value_of(const struct translator *t, const struct wal_op *op, struct value_head *head) {
   *head = (struct value_head){0};
-  const size_t skip = value_tagged(t->source_tag, op->val, op->vlen) ? value_head_get(t->source_tag, op->val, op->vlen, head) : 0;
+  const size_t skip =
+      value_tagged(t->source_tag, op->val, op->vlen) ? value_head_get(t->source_tag, op->val, op->vlen, head) : 0;
   return (struct slice){op->val + skip, op->vlen - skip};
 }
 
@@ -173,7 +176,8 @@ static int translate_collection_record(struct translator *t, const struct wal_op
   const struct slice key = key_of(op), value = value_of(t, op, &head);
   uint8_t room[2 * VARINT64_BYTES];
   if (op->key[0] == NS_OWNERS && op->type == OP_PUT) {
-    const bool is_moving = value.n > 1 && value.data[0] == NS_USER && translator_has_key(t, (struct slice){value.data + 1, value.n - 1});
+    const bool is_moving =
+        value.n > 1 && value.data[0] == NS_USER && translator_has_key(t, (struct slice){value.data + 1, value.n - 1});
     return is_moving ? translate_owner(t, key, value) : DW_OK;
   }
   if (op->key[0] == NS_OWNERS) {
@@ -231,7 +235,8 @@ int translate_commit(struct translator *t, const struct wal_commit *c) {
     else
       has_records = true;
   }
-  if (rc == DW_OK && s.has_rename && s.has_moving_key && s.has_other_key) return cannot_follow("renamed a key to another slot");
+  if (rc == DW_OK && s.has_rename && s.has_moving_key && s.has_other_key)
+    return cannot_follow("renamed a key to another slot");
   if (rc || !has_records) return rc;
   return translate_records(t, c, s.has_moving_key || !s.has_other_key);
 }

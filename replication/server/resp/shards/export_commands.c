@@ -56,7 +56,8 @@ static int use_export(struct admin_call *call) {
   *export_of(call) = open->export;
   return check_region(call);
 }
-#define USES_EXPORT .parse = use_export, .finish = start_idle_timer, .state_bytes = sizeof(struct export_call), .operators = true
+#define USES_EXPORT                                                                                                    \
+  .parse = use_export, .finish = start_idle_timer, .state_bytes = sizeof(struct export_call), .operators = true
 
 static int open_export(struct admin_call *call) {
   struct shard_map *target = shard_map_create();
@@ -83,8 +84,13 @@ static void keep_export(struct admin_call *call) {
   open->idle.data = call->c;
   start_idle_timer(call);
 }
-ADMIN_COMMAND(open_command) = {.parse = check_region, .run = open_export, .finish = keep_export, .state_bytes = sizeof(struct export_call),
-                               .operators = true, .event = "command", .audited_args = 1};
+ADMIN_COMMAND(open_command) = {.parse = check_region,
+                               .run = open_export,
+                               .finish = keep_export,
+                               .state_bytes = sizeof(struct export_call),
+                               .operators = true,
+                               .event = "command",
+                               .audited_args = 1};
 
 static int read_batch(struct admin_call *call) {
   uint64_t attempt, bytes;
