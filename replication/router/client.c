@@ -365,6 +365,7 @@ static void serve(struct client *c) {
   if (c->publisher && c->head == c->tail) publishes_release_id(c);
   if (c->leaves && c->head == c->tail) client_end(c, NULL);
   drop_answered_input(c);
+  if (c->lane && c->wire.in.cap / 2 > WINDOW_BYTES) wire_trim(&c->wire); /* it is one more copy of a large value */
   const bool was_held = held_back(c), had_ended = client_input_ended(c);
   wire_flush(&c->wire);
   if (c->wire.error[0] && !wire_can_send(&c->wire)) wire_drop_unsent(&c->wire);
