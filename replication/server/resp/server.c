@@ -259,6 +259,8 @@ static uint64_t thread_cpu_ms(pthread_t thread) {
   return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
 }
 
+_Static_assert(RESP_METRICS_COMMANDS >= COMMANDS_MAX, "resp_metrics needs room for every command");
+
 void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
   struct command_total all[COMMANDS_MAX];
   *m = (struct resp_metrics){

@@ -5,7 +5,7 @@
 #include "dabbawal.h"
 #include "wal/base/histogram.h"
 
-#define RESP_METRICS_COMMANDS 192
+#define RESP_METRICS_COMMANDS 384
 #define RESP_MAX_THREADS 64
 #define RESP_CONSISTENCIES (DW_SETTLED + 1u)
 struct resp_metrics {

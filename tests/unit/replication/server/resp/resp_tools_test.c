@@ -304,6 +304,18 @@ START_TEST(test_each_command_answers_once_in_a_transaction) {
 }
 END_TEST
 
+START_TEST(test_info_has_room_for_every_command) {
+  char line[80];
+  for (size_t i = 0; i < resp_command_count(); i++) {
+    const struct cmd_spec *spec = resp_command(i);
+    if (abs(spec->arity) == 1) continue;
+    snprintf(line, sizeof line, "%s\r\n", spec->name);
+    expect_part(ask(line), "wrong number of arguments");
+  }
+  expect_part(ask("INFO stats\r\n"), "total_commands_processed:");
+}
+END_TEST
+
 /* ---- replies much larger than what asks for them ------------------------------------------------------ */
 
 START_TEST(test_large_answers_to_little_are_refused) {
@@ -360,6 +372,7 @@ int main(void) {
   tcase_add_test(t, test_a_sentinel_is_one_to_who_asks_nothing_else);
   tcase_add_test(t, test_info_has_what_redis_cli_stat_shows);
   tcase_add_test(t, test_commands_are_counted_and_timed);
+  tcase_add_test(t, test_info_has_room_for_every_command);
   tcase_add_test(t, test_text_from_users_cannot_break_the_lines_of_info);
   tcase_add_test(t, test_maxmemory_is_the_size_limit);
   tcase_add_test(t, test_slow_commands_are_kept_and_cut);
