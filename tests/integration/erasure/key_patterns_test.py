@@ -23,6 +23,9 @@ REFUSED = [
     "dw.merge confirmstarts off",
     "function load x", "function delete x", "function flush", "function restore x",
     "dw.migration begin a b", "dw.migration end a b", "dw.replay a b",
+    "dw.shard init a :", "dw.shard join a : x", "dw.shard login", "dw.shard plan 1", "dw.shard cancel 1", "dw.shard remove", "dw.shard leave",
+    "dw.shard replace :", "dw.shard learn x", "dw.shard confirm", "dw.shard claim 1",
+    "dw.slots open 1 x x x", "dw.slots read 1 1", "dw.slots freeze", "dw.slots release x", "dw.slots settle a",
     "flushall", "flushdb", "dbsize", "dw.checksum", "monitor",
 ]
 
@@ -58,7 +61,7 @@ NO_KEYS = """
     sentinel|sentinels sentinel|slaves slowlog|len slowlog|reset spublish ssubscribe sunsubscribe time unsubscribe unwatch wait
     acl|dryrun client|capa failover sentinel|failover sentinel|get-primary-addr-by-name sentinel|primaries sentinel|primary waitaof
     asking cluster|countkeysinslot cluster|getkeysinslot cluster|info cluster|keyslot cluster|myid cluster|myshardid cluster|nodes
-    cluster|shards cluster|slots dw.relay
+    cluster|shards cluster|slots dw.relay dw.shard|map dw.shard|poll dw.shard|status
 """
 
 

@@ -108,13 +108,14 @@ ADMIN_COMMAND(freeze_command) = {USES_EXPORT, .run = freeze};
 static int release(struct admin_call *call) {
   return export_release(*export_of(call), cmd_arg(&call->cmd, 2), &call->text);
 }
-ADMIN_COMMAND(release_command) = {USES_EXPORT, .run = release, .writes = true, .event = "setting"};
+ADMIN_COMMAND(release_command) = {USES_EXPORT, .run = release, .reply_error = reply_change, .writes = true,
+                                  .event = "setting"};
 
 static int settle(struct admin_call *call) {
   const char *target = admin_text(call, 2, SHARD_NAME_BYTES);
   return target ? export_settle(call->e, target, &call->text) : dw_fail(DW_INVALID, "the shard's name is invalid");
 }
-ADMIN_COMMAND(settle_command) = {.run = settle, .operators = true, .writes = true};
+ADMIN_COMMAND(settle_command) = {.run = settle, .reply_error = reply_change, .operators = true, .writes = true};
 
 #define MOVES_KEYS (PERM_LINK | PERM_READ | PERM_WRITE | EVERY_KEY | ADMIN_WRITE)
 

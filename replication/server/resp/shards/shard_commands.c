@@ -172,22 +172,25 @@ ADMIN_COMMAND(change_command) = {.parse = parse,
                                  .reply_error = reply_change,
                                  .not_started = "the shard was not changed"};
 
+/* A change of the map can hide any key, or send it to another cluster. */
+#define CHANGES_SLOTS (ADMIN_CHANGE | PERM_READ | PERM_WRITE | EVERY_KEY)
+
 /* clang-format off */
 static const struct subcommand subs[] = {
     {"map", 2, ANY_USER | NEVER_DENIED, map_command, "", "Returns the shard map that this node has applied, in binary form, or nil if the cluster is not a shard.", 0},
     {"status", 2, PERM_MONITOR, status_command, "", "Returns the state of this shard, its moves and its view of the other shards as JSON, or nil.", 0},
     {"poll", 2, ANY_USER | NEVER_DENIED, poll_command, "", "Returns this node's role and a hash of its map. The nodes of the other shards send it once a second.", 0},
-    {"init", -4, ADMIN_CHANGE, change_command, "<name> <host:port>[,<host:port> ...] [USER <user>] [CREDENTIALS <name>]", "Makes this cluster the first shard, with all slots. The addresses are its own Redis ports. USER and CREDENTIALS are as in LOGIN.", 0},
-    {"join", -5, ADMIN_CHANGE, change_command, "<name> <host:port>[,<host:port> ...] <map> [USER <user>] [CREDENTIALS <name>]", "Makes this empty cluster a shard without slots, given another shard's map. Pass its new map to LEARN on the other shards.", 0},
-    {"login", -2, ADMIN_CHANGE, change_command, "[USER <user>] [CREDENTIALS <name>]", "Sets how this shard logs in to the others. CREDENTIALS names a directory in link-credentials/ of each node's data directory.", 0},
-    {"plan", -3, ADMIN_CHANGE, change_command, "<slots> [RATE <bytes-per-second>]", "Moves slots, such as 0-99,512, to this shard in the background.", 0},
-    {"cancel", 3, ADMIN_CHANGE, change_command, "<slots>", "Takes slots out of this shard's plan.", 0},
-    {"remove", 2, ADMIN_CHANGE, change_command, "", "Marks this shard as removed. It must have no slots, no copies and no plan.", 0},
-    {"leave", -2, ADMIN_CHANGE, change_command, "[FORCE]", "Makes this shard an ordinary cluster. Without FORCE, it must be removed or the only shard.", 0},
-    {"replace", -3, ADMIN_CHANGE, change_command, "<host:port>[,<host:port> ...] [<map> ...]", "Lets this unconfirmed cluster take over its shard's name. It serves no slot until CONFIRM.", 0},
-    {"learn", -3, ADMIN_CHANGE, change_command, "<map> [<map> ...]", "Stores the news in the maps of other shards, and waits until no failover can lose them.", 0},
-    {"confirm", -2, ADMIN_CHANGE, change_command, "[FORCE] [<map> ...]", "After REPLACE, serves the slots that have not moved away. Without FORCE, it needs the map of each other shard.", 0},
-    {"claim", -3, ADMIN_CHANGE, change_command, "<slots> [FORCE] [<map> ...]", "Makes this shard the owner of slots that no shard serves. Without FORCE, it needs the map of each other shard.", 0},
+    {"init", -4, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] [USER <user>] [CREDENTIALS <name>]", "Makes this cluster the first shard, with all slots. The addresses are its own Redis ports. USER and CREDENTIALS are as in LOGIN.", 0},
+    {"join", -5, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] <map> [USER <user>] [CREDENTIALS <name>]", "Makes this empty cluster a shard without slots, given another shard's map. Pass its new map to LEARN on the other shards.", 0},
+    {"login", -2, CHANGES_SLOTS, change_command, "[USER <user>] [CREDENTIALS <name>]", "Sets how this shard logs in to the others. CREDENTIALS names a directory in link-credentials/ of each node's data directory.", 0},
+    {"plan", -3, CHANGES_SLOTS, change_command, "<slots> [RATE <bytes-per-second>]", "Moves slots, such as 0-99,512, to this shard in the background.", 0},
+    {"cancel", 3, CHANGES_SLOTS, change_command, "<slots>", "Takes slots out of this shard's plan.", 0},
+    {"remove", 2, CHANGES_SLOTS, change_command, "", "Marks this shard as removed. It must have no slots, no copies and no plan.", 0},
+    {"leave", -2, CHANGES_SLOTS, change_command, "[FORCE]", "Makes this shard an ordinary cluster. Without FORCE, it must be removed or the only shard.", 0},
+    {"replace", -3, CHANGES_SLOTS, change_command, "<host:port>[,<host:port> ...] [<map> ...]", "Lets this unconfirmed cluster take over its shard's name. It serves no slot until CONFIRM.", 0},
+    {"learn", -3, CHANGES_SLOTS, change_command, "<map> [<map> ...]", "Stores the news in the maps of other shards, and waits until no failover can lose them.", 0},
+    {"confirm", -2, CHANGES_SLOTS, change_command, "[FORCE] [<map> ...]", "After REPLACE, serves the slots that have not moved away. Without FORCE, it needs the map of each other shard.", 0},
+    {"claim", -3, CHANGES_SLOTS, change_command, "<slots> [FORCE] [<map> ...]", "Makes this shard the owner of slots that no shard serves. Without FORCE, it needs the map of each other shard.", 0},
 };
 
 static struct cmd_spec specs[] = {
