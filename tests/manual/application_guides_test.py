@@ -135,9 +135,10 @@ def shard_recovery(processes):
     names = {"new1:6400": new.address, "new-a1:6400": new_a.address, "new-b1:6400": new_b.address, "a1:6400": new_a.address}
     with Guide("shard-recovery", names) as guide:
         dabbawal("restore", shards.archive_url("b"), new.dir)
+        b.primary.kill()
         new.start()
         says(guide.run(), "Shard b is confirmed")
-        for node in new, a.primary, b.primary:
+        for node in new, a.primary:
             node.kill()
         dabbawal("restore", shards.archive_url("a"), new_a.dir)
         dabbawal("restore", shards.archive_url("b"), new_b.dir, "--to-lsn", before_the_move)

@@ -11,13 +11,35 @@ static bool needs_confirmation(const struct deployed_shard *s) {
   return s->is_named && s->map && !s->is_confirmed;
 }
 
+/* Finds a confirmed primary that runs under the name of this unconfirmed shard. Each address is a search of its own,
+ * because after a forced promotion the list has both primaries. */
+static bool find_old_primary(const struct deployed_shard *s, char primary[ADDRESS_BYTES]) {
+  char one[ADDRESS_BYTES];
+  bool found = false;
+  for (const char *rest = s->entry.addresses; !found && address_next(&rest, one);) {
+    struct shard_map *map;
+    if (cluster_find_primary(one, NULL, primary) || cluster_read_map(primary, &map) || !map) continue;
+    const struct shard_entry *own = &map->shards[map->self];
+    found = map->is_confirmed && hash128_eq(&map->deployment, &s->map->deployment) &&
+            strcmp(own->name, s->entry.name) == 0 && strcmp(primary, s->primary) != 0;
+    free(map);
+  }
+  return found;
+}
+
 static int check_confirmation(const struct cli_call *c, const struct deployment *d) {
+  char old[ADDRESS_BYTES];
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count + d->removed; s++) {
     if (s->is_named && !s->map) return cli_fail(c->name, EXIT_RUNTIME, "%s", s->error.text);
     if (s->is_named && s->entry.is_removed)
       return cli_fail(c->name, EXIT_RUNTIME,
                       "shard %s has been removed; to read its keys, run dabbawal shard leave %s --force", s->entry.name,
                       s->primary);
+    if (needs_confirmation(s) && !shard_flag.replace_running && find_old_primary(s, old))
+      return cli_fail(c->name, EXIT_RUNTIME,
+                      "shard %s still runs at %s; nothing was changed. To replace it, stop it or give "
+                      "--replace-running. To read %s as a separate copy, run dabbawal shard leave %s --force",
+                      s->entry.name, old, s->primary, s->primary);
   }
   if (d->count == 1 && !d->shards[0].is_confirmed && !shard_flag.alone)
     return cli_fail(c->name, EXIT_RUNTIME,
@@ -31,43 +53,26 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
                   dw_last_error());
 }
 
-/* Returns true if the node at this address still acts as the shard, but with another history. */
-static bool is_old_incarnation(const char *address, const struct shard_map *new) {
-  const struct shard_entry *entry = &new->shards[new->self];
-  struct shard_map *map;
-  if (cluster_read_map(address, &map) || !map) return false;
-  const struct shard_entry *own = &map->shards[map->self];
-  const bool is_old = map->is_confirmed && hash128_eq(&map->deployment, &new->deployment) &&
-                      strcmp(own->name, entry->name) == 0 &&
-                      (shard_flag.dry_run || own->incarnation < entry->incarnation);
-  free(map);
-  return is_old;
-}
-
-/* Only a primary accepts the new entry. One that cannot commit it has still stopped serving once it has logged it. */
-static void stop_old_incarnation(const struct cli_call *c, const struct deployed_shard *s, const char *addresses) {
-  for (char one[ADDRESS_BYTES]; address_next(&addresses, one);) {
-    if (!is_old_incarnation(one, s->map)) continue;
-    const int rc =
-        shard_flag.dry_run ? DW_OK : shard_send(one, WORDS("LEARN"), (const struct shard_map *[]){s->map}, 1);
-    if (rc == DW_OK)
-      printf("%s was still running as shard %s, and %s serving its slots.\n", one, s->entry.name,
-             shard_flag.dry_run ? "would stop" : "has stopped");
-    else if (rc != DW_READ_ONLY)
-      cli_wrong(c->name, "warning: the old shard %s may still serve clients; stop its nodes: %s", s->entry.name,
-                dw_last_error());
-  }
+/* The shard's map must have the new entry. A primary that cannot commit it stops serving once it has logged it. */
+static void stop_old_primary(const struct cli_call *c, const struct deployed_shard *s, const char *old) {
+  if (!shard_flag.dry_run && shard_send(old, WORDS("LEARN"), (const struct shard_map *[]){s->map}, 1))
+    cli_wrong(c->name, "warning: the old shard %s may still serve clients; stop its nodes: %s", s->entry.name,
+              dw_last_error());
+  else
+    printf("%s was still running as shard %s, and %s serving its slots.\n", old, s->entry.name,
+           shard_flag.dry_run ? "would stop" : "has stopped");
 }
 
 static int replace(const struct cli_call *c, struct deployment *d, struct deployed_shard *s) {
-  char addresses[DW_LINK_REMOTES_BYTES];
+  char addresses[DW_LINK_REMOTES_BYTES], old[ADDRESS_BYTES];
   int code = cli_result(c, shard_read_addresses(s->primary, addresses));
   if (code) return code;
+  const bool is_running = shard_flag.replace_running && find_old_primary(s, old);
   printf("The cluster at %s takes the place of shard %s.\n", addresses, s->entry.name);
   if (!shard_flag.dry_run) code = cli_result(c, shard_send_with_maps(d, s, WORDS("REPLACE", addresses)));
   if (code) return code;
   if (!shard_flag.dry_run) code = shard_tell_others(c, d, s);
-  stop_old_incarnation(c, s, s->entry.addresses);
+  if (is_running) stop_old_primary(c, s, old);
   return shard_flag.force ? EXIT_OK : code;
 }
 

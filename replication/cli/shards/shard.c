@@ -140,10 +140,12 @@ cli_table cli_shard = {
                 "its nodes are stopped. Its slots have no owner until you claim them")), VERB(shard_remove)},
   {"shard", "confirm", "NODE...", 1, MAX_SHARDS, run, ACTS, "let a restored shard serve again",
    "After a restore, a start from a copy or a forced promotion, a shard serves no slot until you confirm it. The command "
-   "gives the shard's name to NODE's cluster, tells the other shards, and keeps the slots that have not moved since. A "
-   "cluster that still runs under that name stops serving. Name a node of each restored shard; its addresses may be "
+   "gives the shard's name to NODE's cluster, tells the other shards, and keeps the slots that have not moved since. It "
+   "refuses while another primary runs under that name. Name a node of each restored shard; its addresses may be "
    "new. You can also name running shards that the restored ones do not know. See docs/guides/shard-recovery.md.",
    FLAGS(SWITCH("--alone", shard_flag.alone, "state that the deployment has no other shard"),
+         SWITCH("--replace-running", shard_flag.replace_running,
+                "make a cluster that still runs under that name stop serving; its later writes are lost"),
          SWITCH("--force", shard_flag.force, "go on without the shards that do not answer; a slot may then have two owners"),
          DRY_RUN), ALONE(shard_confirm)},
   {"shard", "claim", "NODE NAME [SLOTS]", 2, 3, run, ACTS, "give slots without an owner to a shard",

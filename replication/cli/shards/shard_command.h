@@ -8,7 +8,7 @@
 
 extern struct shard_flags {
   const char *remote_user, *credentials, *rate, *timeout;
-  bool dry_run, force, no_wait, alone, only, json;
+  bool dry_run, force, no_wait, alone, replace_running, only, json;
 } shard_flag;
 
 /* The subcommands. Most get the deployment of the first argument, and may replace it with a later look. */

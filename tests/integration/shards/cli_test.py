@@ -151,10 +151,11 @@ def a_restored_shard_replaces_the_running_one(processes):
 
     new = restore(shards, a, "new", "--to-lsn", alone)
     says(new.ask("GET", LOW), "CLUSTERDOWN")
-    says(shard("confirm", new, code=1), "--alone")
-    says(shard("confirm", new, b, "--dry-run"), "would stop")
+    says(shard("confirm", new, b, code=1), f"still runs at {a.addresses}")
+    says(shard("confirm", new, "--replace-running", code=1), "--alone")
+    says(shard("confirm", new, b, "--replace-running", "--dry-run"), "would stop")
     assert a.call("GET", LOW) == "old"
-    says(shard("confirm", new, b), f"{a.addresses} was still running", "serves 8192 slots (0-8191)")
+    says(shard("confirm", new, b, "--replace-running"), f"{a.addresses} was still running", "serves 8192 slots (0-8191)")
     assert new.call("GET", LOW) == "old" and new.ask("GET", HIGH).startswith("MOVED") and b.call("GET", HIGH) == "new"
     assert a.ask("SET", LOW, "lost") != "OK"
     assert by_name(b, "primary") == {"a": new.addresses, "b": b.addresses}
