@@ -400,7 +400,7 @@ static bool refuse_after_multi(struct conn *c, const struct cmd *cmd, const stru
 }
 
 void resp_refused_unread(struct conn *c, const uint8_t *name, size_t n) {
-  const struct cmd cmd = {2, (const uint8_t *[]){name, NULL}, (size_t[]){n, 0}};
+  const struct cmd cmd = {2, (const uint8_t *[]){name, NULL}, (size_t[]){name ? n : 0, 0}};
   /* A command without arguments whose name has not arrived may be MULTI. */
   c->quit |= !name && !c->txn.open && c->input.parser.expect <= 1 && !c->input.parser.skippable;
   after_rejection(c, &cmd);
