@@ -228,13 +228,14 @@ def restores_before_during_and_after_a_move(processes):
 
 def restored_keys_fit_a_shard(processes, plain):
     shards, a, _ = two_shards(processes)
+    untagged = next(f"set{n}" for n in range(99) if key_slot(f"set{n}") < 8192 <= key_slot(f"set{n}:dabbawal-restore"))
     members = [f"member {n}" for n in range(70_000)]
-    plain.start("--durability=os").pipeline(("SADD", "set", *members), ("SADD", "set{tag}", *members), ("SELECT", 1), ("SET", "settings", 1))
+    plain.start("--durability=os").pipeline(("SADD", untagged, *members), ("SADD", "set{tag}", *members), ("SELECT", 1), ("SET", "settings", 1))
     keys = "restore", plain.stop().dir, "--keys", "set", "--into", a.addresses
     says(dabbawal(*keys, code=1), "in database 1, but a sharded deployment has only database 0")
     says(dabbawal(*keys, "--db", 0), "2 keys were missing and have been restored")
     with shards.client() as client:
-        assert client.call("SCARD", "set") == client.call("SCARD", "set{tag}") == len(members)
+        assert client.call("SCARD", untagged) == client.call("SCARD", "set{tag}") == len(members)
 
 
 def restored_keys_respect_the_erasures_of_all_shards(processes):
