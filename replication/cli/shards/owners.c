@@ -5,11 +5,32 @@
 #include <string.h>
 
 #include "engine/shard/shard.h"
+#include "replication/cli/request.h"
+#include "replication/client/node_info.h"
 #include "replication/server/resp/client/call.h"
 #include "wal/base/service/clock.h"
 
 #define HAND_OVER_MS 10000u
 #define PAUSE_MS 20u
+
+/* A router passes on the map of a shard, but presents itself as a standalone server. */
+static bool is_router(const char *address, unsigned timeout_ms) {
+  struct buf info = {0};
+  const bool is_standalone = cli_request(address, timeout_ms, "INFO cluster", &info) == DW_OK &&
+                             !node_info_number((dw_bytes){info.data, info.len}, "cluster_enabled");
+  buf_free(&info);
+  return is_standalone;
+}
+
+/* A router would send some commands to all shards, so it must not stand for one of them. */
+static int look_past_router(const char *node, unsigned timeout_ms, struct deployment **out) {
+  int rc = deployment_look(node, out);
+  struct deployment *first = *out;
+  if (!first || !is_router(node, timeout_ms)) return rc;
+  rc = deployment_look(first->shards[first->named].entry.addresses, out);
+  deployment_free(first);
+  return rc || *out ? rc : dw_fail(DW_INVALID, "the shard behind the router %s is no longer a shard", node);
+}
 
 int owners_look(const char *node, unsigned timeout_ms, struct deployment **out) {
   struct buf map = {0};
@@ -18,7 +39,7 @@ int owners_look(const char *node, unsigned timeout_ms, struct deployment **out) 
   int rc = resp_call(node, timeout_ms, "DW.SHARD MAP", &kind, &map);
   buf_free(&map);
   if (rc) return dw_error_reason() == REASON_UNKNOWN_COMMAND ? DW_OK : rc;
-  if (kind != '$' || (rc = deployment_look(node, out)) || !*out) return rc;
+  if (kind != '$' || (rc = look_past_router(node, timeout_ms, out)) || !*out) return rc;
   const struct deployed_shard *named = &(*out)->shards[(*out)->named];
   if (!named->map || named->is_confirmed || named->entry.is_removed) return DW_OK;
   rc = dw_fail(DW_INVALID, "shard %s at %s is not confirmed; see dabbawal shard confirm --help", named->entry.name,

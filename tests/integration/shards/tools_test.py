@@ -13,7 +13,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from beside_redis import Redis
-from nodes import Node, dabbawal, encode, tool
+from nodes import Node, Router, dabbawal, encode, tool
 from processes import PATIENCE_S, await_
 from replays import relay_to
 from scenes import add_user, play, says
@@ -143,6 +143,21 @@ def export_and_diff_see_each_key_once(processes, plain):
     says(load(a.addresses, ("SET", "k", 1), code=1), "cannot reach shard b")
 
 
+def copied_keys(node):
+    return dabbawal("wal", "dump", node.dir, code=None).count("(copied from another shard)")
+
+
+def a_router_stands_for_its_shards(processes, plain):
+    shards, a, _ = two_shards(processes)
+    router = Router(processes, a.primary).start()
+    fill(plain.start("--durability=os").address)
+    fill(router.address)
+    load(router.address, ("FUNCTION", "LOAD", LIBRARY))
+    assert exported(router.address) == pairs() and all(shard.call("FCALL", "one", 0) == 1 for shard in shards)
+    says(dabbawal("diff", router.address, plain.address), "600 equal")
+    says(dabbawal("backup", f"file://{processes.dir}/bases", "--from", router.address), "2 shards cover every slot")
+
+
 def now():
     return datetime.datetime.now(datetime.timezone.utc).isoformat()
 
@@ -186,13 +201,12 @@ def restores_before_during_and_after_a_move(processes):
     dabbawal("backup", url, "--from", a.addresses, "--keep", "7d")
     times = {"before": now()}
     fill(a.addresses, "during" * 1000)
-    lsn = a.primary.status()["commit_lsn"]
     shards.plan(MOVING, a, rate=300_000)
-    a.primary.await_lsn("commit_lsn", lsn + 4)
+    await_("a part of the copy", lambda: copied_keys(a.primary))
     times["during"] = now()
     assert a.status()["importing_slots"]
     assert exported(a.addresses, "--one-shard") == exported(a.primary.dir) == pairs("during" * 1000, range(8192))
-    says(dabbawal("diff", a.addresses, b.addresses, "--one-shard", code=1), "0 equal, 0 different")
+    says(dabbawal("diff", a.addresses, b.addresses, "--one-shard", code=1), "keys: 0 equal, 0 different")
     shards.move(MOVING, a)
     fill(a.addresses, "after")
     times["after"] = now()
@@ -269,16 +283,13 @@ def the_tools_of_one_cluster_know_of_moves(processes):
     says(dabbawal("feed", b.addresses, "--snapshot", "--to", f"redis://{redis.address}", code=1), "cannot keep Redis up to date")
     says(dabbawal("drill", "failover", old.address, "--hold", "0s"), "PASSED")
 
-    def copied_keys():
-        return dabbawal("wal", "dump", old.dir, code=None).count("(copied from another shard)")
-
     # A part of a copy is lost with the old primary, and must not be replayed.
     fill(old.address, "v" * 20_000)
     shards.plan(MOVING, a, rate=300_000)
-    await_("the start of the copy", copied_keys)
+    await_("the start of the copy", lambda: copied_keys(old))
     new.stop()
-    shared = copied_keys()
-    await_("more of the copy", lambda: copied_keys() > shared)
+    shared = copied_keys(old)
+    await_("more of the copy", lambda: copied_keys(old) > shared)
     old.call("INCR", key_in(5))
     old.kill()
     dabbawal("promote", new.start().address, "--force")
@@ -313,6 +324,7 @@ def a_user_with_few_commands_needs_no_new_one(node):
 
 
 play(load_takes_every_format, load_refuses_what_shards_cannot_do, load_keeps_the_order_of_each_key_during_a_move,
-     export_and_diff_see_each_key_once, backups_cover_every_slot, restores_before_during_and_after_a_move, restored_keys_fit_a_shard,
+     export_and_diff_see_each_key_once, a_router_stands_for_its_shards, backups_cover_every_slot,
+     restores_before_during_and_after_a_move, restored_keys_fit_a_shard,
      restored_keys_respect_the_erasures_of_all_shards, the_tools_of_one_cluster_know_of_moves,
      a_feed_to_redis_stops_when_keys_move_away, a_user_with_few_commands_needs_no_new_one)
