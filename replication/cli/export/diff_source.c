@@ -206,7 +206,7 @@ static int digest_same_range(struct diff_source *s, struct digest_request r) {
   const size_t n = s->shard_count;
   const uint64_t max_keys = r.max_keys;
   s->end.len = 0;
-  r.max_keys = (max_keys + n - 1) / n;
+  r.max_keys = greatest(max_keys / greatest(n, 1), 1);
   for (size_t i = 0, agreeing = 0; agreeing < n; i = (i + 1) % n, agreeing++) {
     struct diff_source *shard = &s->shards[i];
     int rc = digest_shard(shard, s->owners->shards[i].map, &r);

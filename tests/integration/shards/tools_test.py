@@ -201,7 +201,7 @@ def restores_before_during_and_after_a_move(processes):
     dabbawal("backup", url, "--from", a.addresses, "--keep", "7d")
     times = {"before": now()}
     fill(a.addresses, "during" * 1000)
-    shards.plan(MOVING, a, rate=300_000)
+    shards.plan(MOVING, a, rate=30_000)
     await_("a part of the copy", lambda: copied_keys(a.primary))
     times["during"] = now()
     assert a.status()["importing_slots"]
