@@ -2,6 +2,7 @@
 # test: coverage
 
 import contextlib
+import copy
 import json
 import os
 import shutil
@@ -201,7 +202,8 @@ def an_erasure_restarts_a_move(processes):
     shards.plan(SLOTS, b, SLOW)
     feed.await_key(f"kept{MOVING}")
     assert json.loads(b.call("DW.ERASE", "KEY", f"kept{MOVING}", "SHARD"))["keys"] == 0
-    assert feed.catch_up().operations == {"slot_in", "slot_out"}
+    feed.await_key(f"kept{MOVING}")  # the next attempt copies it again
+    assert feed.operations == {"slot_in", "slot_out"}
     feed.client.close()
     report = erase(b, "--prefix", "erased")
     finish(shards, b)
@@ -252,8 +254,9 @@ class Mirror:
     NAMES = "field", "list_position", "group", "consumer"
     NOT_STATE = {"op", "lsn", "time_ms", "node", "user", "count", "reset", "unchanged", "ahead", "exact_at", "snapshot"}
 
-    def __init__(self, shard, *start):
-        self.client, self.keys, self.first_lsn, self.operations, self.position = shard.primary.connect(), {}, {}, set(), None
+    def __init__(self, shard, *start, keys=None):
+        self.client, self.keys, self.position = shard.primary.connect(), copy.deepcopy(keys or {}), None
+        self.first_lsn, self.ahead, self.operations = {}, {}, set()
         self.client.call("DW.FEED", "OPEN", *start or ["SNAPSHOT"])
         self.catch_up()
 
@@ -261,6 +264,7 @@ class Mirror:
         kind, key = change["kind"], change.get("key")
         self.position = change.get("position", self.position)
         self.first_lsn.setdefault(key, change.get("lsn"))
+        self.ahead |= {key: change["op"]} if change.get("ahead") else {}
         self.operations |= {change["op"]} if "op" in change else set()
         state = {name: value for name, value in change.items() if name not in self.NOT_STATE}
         if kind == "delete":
@@ -327,7 +331,7 @@ def a_mirror_stays_exact_and_no_event_fires(processes):
 
     shards.plan(SLOTS, b, SLOW)
     target.await_key(f"{MOVING}zset")
-    during_move = Mirror(b)
+    during_move, stopped = Mirror(b), Mirror(a)
     change_all_types(a, MOVING)
     events[a].call("PSUBSCRIBE", "__keyevent@0__:*")
     moved = dict(Mirror(a).keys)
@@ -337,8 +341,10 @@ def a_mirror_stays_exact_and_no_event_fires(processes):
     shards.await_cleanup()
     for mirror in target, during_failed_attempt, during_move, Mirror(b, "FROM", 0), Mirror(b):
         mirror.await_keys(moved)
-    source.await_keys(staying)
-    Mirror(a, "FROM", 0).await_keys(staying)  # the store no longer has its long string and its large collections
+    late = eventually("the store to drop the long string", lambda: clock.skip(1) or Mirror(a, "FROM", stopped.position, keys=stopped.keys),
+                      lambda mirror: mirror.ahead.get(f"{MOVING}long") == "slot_out")
+    for mirror in source, late, Mirror(a, "FROM", 0):
+        mirror.await_keys(staying)
     assert (source.operations, target.operations) == ({"slot_out"}, {"slot_in", "slot_out"})
     for shard, key in (a, STAYING), (b, MOVING):
         shard.call("SET", key, 2)
