@@ -302,7 +302,8 @@ static int erase_on_all(const char *node, struct deployment **d, const char *nam
                         bool *found) {
   for (unsigned round = 0;; round++) {
     bool erased = false;
-    int rc = *d ? deployment_check_confirmed(*d) : dw_fail(DW_INVALID, "%s is no longer a shard", node);
+    if (!*d) return dw_fail(DW_INVALID, "%s is no longer a shard", node), DW_INVALID;
+    int rc = deployment_check_confirmed(*d);
     for (size_t i = 0; rc == DW_OK && i < (*d)->count; i++) {
       if (!erasure_parts_miss(parts, &(*d)->shards[i])) continue;
       erased = true;

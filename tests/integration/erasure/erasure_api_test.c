@@ -135,7 +135,7 @@ START_TEST(a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue)
   OK(dw_put(e, NULL, "card:1", 6, "secret", 6, NULL));
   OK(dw_snapshot_create(e, NULL, &snapshot));
   ck_assert_int_eq(dw_erase(e, NULL, "", 0, DW_ERASE_PREFIX, NULL), DW_INVALID);
-  ck_assert_int_eq(dw_erase(e, NULL, "card:", 5, 2, NULL), DW_INVALID);
+  ck_assert_int_eq(dw_erase(e, NULL, "card:", 5, DW_ERASE_SHARD << 1, NULL), DW_INVALID);
   ck_assert_int_eq(pthread_create(&writer, NULL, write_until_stopped, NULL), 0);
   OK(dw_erase(e, NULL, "card:", 5, DW_ERASE_PREFIX, &started));
   ck_assert_uint_eq(started.keys, 1);

@@ -290,7 +290,7 @@ class Mirror:
         return self
 
     def await_key(self, key):
-        await_(f"{key} in the feed", lambda: clock.skip(0.1) or key in self.catch_up().keys)
+        await_(f"{key} in the feed", lambda: clock.skip(1) or key in self.catch_up().keys)
 
     def await_keys(self, keys):
         def wrong_keys():

@@ -111,9 +111,9 @@ START_TEST(another_cluster_must_protect_each_key_as_well) {
       RECORD(PREFIX("pay:", .mode = DW_SYNC, .acks = 2, .ack_regions = 1)),
       RECORD(PREFIX("pay", .kind = DW_POLICY_USER, .mode = DW_SYNC, .acks = 2, .ack_regions = 1)),
       RECORD(PREFIX("pay", .mode = DW_SYNC, .acks = 2, .ack_regions = 1), PREFIX("pay:test", .mode = DW_ASYNC))};
-  for (size_t i = 0; i < sizeof enough / sizeof *enough; i++)
+  for (size_t i = 0; i < sizeof enough / sizeof(void *); i++)
     ck_assert_int_eq(policy_record_check_other(ours, enough[i], "it"), DW_OK);
-  for (size_t i = 0; i < sizeof weaker / sizeof *weaker; i++)
+  for (size_t i = 0; i < sizeof weaker / sizeof(void *); i++)
     ck_assert_int_eq(policy_record_check_other(ours, weaker[i], "it"), DW_INVALID);
 }
 END_TEST
