@@ -11,7 +11,9 @@ import subprocess
 import sys
 import types
 
-sys.path[:0] = [f"{sys.argv[1]}/tests/{folder}" for folder in ("support", "integration/erasure", "integration/residency")]
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/residency")
 import clock
 from markers import Markers, erasures, token
 from nodes import dabbawal, patiently, tool
