@@ -239,6 +239,22 @@ def a_write_whose_reply_is_lost_during_a_move_runs_once(processes):
     assert client.call("MGET", LOW, HIGH) == ["2", "1"]
 
 
+def a_later_write_waits_for_one_that_will_be_redirected(processes):
+    shards = Shards(processes)
+    a, b = shards.enroll(RelayedShard(processes, "a", DelayingRelay)), shards.add("b")
+    client = await_slots(router := Router(processes, b.primary).start("--timeout=50s"), a=SLOTS, b=0).connect()
+    shards.move(16000, b)
+    a.relay.delay(b"RPUSH")
+    client.send(("RPUSH", LOW, "first"))
+    a.relay.await_held()
+    shards.move(5, b)
+    await_slots(router, a=SLOTS - 2, b=2)
+    client.send(("RPUSH", LOW, "second"), ("LRANGE", LOW, 0, -1), ("INCR", HIGH))
+    await_("the write to another slot", lambda: b.call("GET", HIGH))
+    a.relay.resume()
+    assert [client.reply() for _ in range(4)] == [1, 2, ["first", "second"], 1]
+
+
 def moving_slots_escape_no_scan_or_flush(processes):
     shards = Shards(processes)
     a, b = shards.add("a"), shards.enroll(RelayedShard(processes, "b", DelayingRelay))
@@ -288,11 +304,12 @@ def replies_that_wait_count_towards_the_memory_limit(processes):
     a.primary.freeze()
     client.send(("INCR", LOW), *[("GET", HIGH)] * 400)
     await_("replies to wait", lambda: router.status()["memory_bytes"] > 2 << 20)
+    assert router.pipeline(*[("GET", HIGH)] * 400)[-1] == value  # the first client has had time for as many
     a.primary.thaw()
     assert client.reply() == 1 and all(client.reply() == value for _ in range(400))
     assert not router.status()["memory_closes"]
 
 
 play(commands_reach_their_shards, clients_stay_while_shards_come_and_go, writes_take_effect_once_across_moves_and_failovers,
-     a_write_whose_reply_is_lost_during_a_move_runs_once, moving_slots_escape_no_scan_or_flush, a_replaced_shard_is_followed,
-     replies_that_wait_count_towards_the_memory_limit)
+     a_write_whose_reply_is_lost_during_a_move_runs_once, a_later_write_waits_for_one_that_will_be_redirected, moving_slots_escape_no_scan_or_flush,
+     a_replaced_shard_is_followed, replies_that_wait_count_towards_the_memory_limit)
