@@ -177,7 +177,10 @@ static bool continue_first(struct client *c) {
   case PLAN_SCAN:
     if (!scan_continue(c, q)) return false;
     break;
-  default: finish_first(c, &q->parts->reply, q->parts->from_node); return true;
+  default:
+    if (!q->parts) break; /* there was no memory */
+    finish_first(c, &q->parts->reply, q->parts->from_node);
+    return true;
   }
   finish_first(c, &c->front->reply, true);
   return true;

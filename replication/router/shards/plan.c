@@ -124,7 +124,7 @@ int plan_explain(enum refusal why, const struct cmd *cmd, struct buf *out) {
   switch (why) {
   case REFUSE_SETTING:
     return resp_error(out, "ERR users, policies and residency rules must be the same on all shards, so the router does "
-                           "not change them. See 'dabbawal shard --help'");
+                           "not change them. Use the command line with a node's address; see 'dabbawal shard --help'");
   case REFUSE_TRACKING: return resp_error(out, "ERR the router does not support client-side caching with shards");
   case REFUSE_CLUSTER: return resp_error(out, "ERR This instance has cluster support disabled");
   case REFUSE_LSN: return resp_error(out, "ERR each shard has its own LSNs, so the router accepts and reports none");

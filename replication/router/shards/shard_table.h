@@ -36,7 +36,7 @@ struct shard_table {
   struct hash128 deployment;
   bool is_known; /* `deployment` and the entries come from a map */
   bool has_left; /* the only shard has become an ordinary cluster */
-  size_t count;  /* of `shards`. A shard keeps its index, also when it is removed */
+  uint8_t count; /* of `shards`. A shard keeps its index, also when it is removed */
   struct known_shard shards[MAX_SHARDS];
   uint8_t owner[SLOT_COUNT]; /* an index into `shards`, or NO_SHARD */
   uint8_t home;              /* the shard for commands that any shard can answer */

@@ -5,7 +5,8 @@ import concurrent.futures
 import sys
 import threading
 
-sys.path[:0] = f"{sys.argv[1]}/tests/support", f"{sys.argv[1]}/tests/integration/router"
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/router")
 from nodes import Node, Refused, Router, dabbawal
 from processes import await_, eventually
 from routed import DelayingRelay, Relay
