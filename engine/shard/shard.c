@@ -86,7 +86,8 @@ static bool install_slots(struct live_slot *live, const struct shard_map *m) {
 
 static void install(dw_engine *e, const void *decoded) {
   struct shard *s = shard_of(e);
-  const struct shard_map *m = decoded && ((const struct shard_map *)decoded)->count ? decoded : NULL;
+  const struct shard_map *m = decoded;
+  if (m && !m->count) m = NULL;
   if (!m && !s->in_use) return;
   pthread_mutex_lock(&s->mu);
   s->map = m;
@@ -101,7 +102,7 @@ static void install(dw_engine *e, const void *decoded) {
   }
   s->in_use = m != NULL;
   s->import_phase = m ? m->import.phase : IMPORT_NONE;
-  s->import_attempt = s->import_phase ? m->import.attempt : 0;
+  s->import_attempt = m && m->import.phase ? m->import.attempt : 0;
   key_guard_set(e, m ? &shard_guard : NULL);
   s->changes++;
   for (const struct shard_listener *l = s->listeners; l; l = l->next) l->changed(l->arg);

@@ -14,11 +14,11 @@ struct change {
   dw_lsn lsn;
 };
 
-#define EACH_SLOT(slot) for (unsigned slot = 0; (slot) < SLOT_COUNT; (slot)++)
+#define EACH_SLOT(slot) for (unsigned(slot) = 0; (slot) < SLOT_COUNT; (slot)++)
 #define EACH_CHOSEN_SLOT(slot, c) EACH_SLOT(slot) if (slot_set_has((c)->step->slots, slot))
 #define EACH_OTHER(other, c)                                                                                           \
   for (size_t other##_i = 0; other##_i < (c)->step->others_n; other##_i++)                                             \
-    for (const struct shard_map *other = (c)->step->others[other##_i]; other; (other) = NULL)
+    for (const struct shard_map *(other) = (c)->step->others[other##_i]; (other); (other) = NULL)
 
 static struct shard_entry *own_entry(const struct change *c) {
   return &c->map->shards[c->map->self];

@@ -140,12 +140,33 @@ def collections(processes, old):
     b.expect("v", "HGET k f")
 
 
+def sharding(processes, old):
+    a, b = ReleaseNode(processes, "shard"), ReleaseNode(processes, "unaware")
+    peers = f"--peers={a.peer},{b.peer}"
+    a.run(BUILD, None, "--node-id=1", peers)
+    b.run(old, a, "--node-id=2", peers)
+    await_("the old node's report", lambda: [(n["format_reads"], n["address"]) for n in a.status()["upgrade_nodes"]] == [(2, b.peer)])
+    a.expect("OK", "SET before 1")
+    init = f"DW.SHARD INIT a 127.0.0.1:{a.resp},127.0.0.1:{b.resp}"
+    refusal = a.last(init)
+    assert "'sharding'" in refusal and f"node 2 ({b.peer})" in refusal, refusal
+
+    b.kill()
+    b.run(BUILD, a, "--node-id=2", peers)
+    await_("the feature to be allowed", lambda: a.last(init) == "OK")
+    a.expect("1", "GET before")
+    b.await_equal(a)
+    b.kill()
+    refuses_directory(b, old, "version 3", "format 3")
+
+
 with Processes("mixed") as running:
     old_programs = sys.argv[3] if len(sys.argv) > 3 else build_release(SOURCE, "3a33994", running.dir)
     if not old_programs:
         skip("this copy has no history, so nodes of release 3a33994 were not tried")
         sys.exit(0)
     tokens_and_reservations(running, old_programs)
+    sharding(running, old_programs)
     if has_lua():
         libraries(running, old_programs)
     required_features(running, old_programs)
