@@ -20,6 +20,15 @@ int export_check(const struct slot_export *x, uint64_t epoch) {
   return shard_of(x->e)->restarts == x->restarts ? DW_OK : shard_fail_spoiled();
 }
 
+int export_check_map(const struct slot_export *x, const struct shard_map *m) {
+  bool has_changed = !shard_map_knows(m, &x->target);
+  for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
+    const struct slot *s = &m->slots[slot];
+    has_changed |= slot_set_has(&x->translator.slots, slot) && (s->state != SLOT_OWNED || s->since > x->snapshot_lsn);
+  }
+  return has_changed ? dw_fail(DW_CONFLICT, "the target or the slots have changed since the copy began") : DW_OK;
+}
+
 /* ---- opening ----------------------------------------------------------------------------------------- */
 
 static int check_target(const struct shard_map *m, const struct shard_map *target) {
@@ -163,6 +172,20 @@ static int fill(struct slot_export *x, size_t bytes, enum move_stage *stage) {
   return rc;
 }
 
+/* A refused release lets the copy go on. So this must end a copy that can never be released, for example because
+ * another target has got one of its slots. */
+static int check_new_map(struct slot_export *x) {
+  const uint64_t changes = shard_changes(x->e);
+  if (changes == x->map_changes) return DW_OK;
+  struct shard_map *m = shard_map_create();
+  if (!m) return DW_NO_MEMORY;
+  x->map_changes = changes;
+  shard_map_copy(x->e, m);
+  const int rc = m->is_confirmed ? export_check_map(x, m) : dw_fail(DW_CONFLICT, "the source is no longer confirmed");
+  free(m);
+  return rc;
+}
+
 int export_read(struct slot_export *x, dw_lsn attempt, size_t bytes, struct buf *out) {
   struct translator *t = &x->translator;
   struct move_batch batch = {.stage = MOVE_IN_SNAPSHOT};
@@ -173,6 +196,7 @@ int export_read(struct slot_export *x, dw_lsn attempt, size_t bytes, struct buf 
   t->out.body.len = t->out.ops = 0;
   int rc = export_check(x, primary_epoch(x->e));
   if (rc == DW_OK) rc = fill(x, bytes, &batch.stage);
+  if (rc == DW_OK) rc = check_new_map(x);
   if (rc == DW_OK) rc = move_terms_check(x->e, buf_slice(&x->terms), x->snapshot_lsn);
   batch.features = engine_features(x->e) & MOVE_FEATURES;
   if (batch.features) batch.features |= BLOCK_FEATURE_STAGED_RESULTS;

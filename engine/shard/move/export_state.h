@@ -22,7 +22,7 @@ void snapshot_copy_free(struct snapshot_copy *);
 
 struct slot_export {
   dw_engine *e;
-  uint64_t id, epoch, restarts;
+  uint64_t id, epoch, restarts, map_changes;
   dw_lsn snapshot_lsn;
   struct shard_entry target;
   struct buf terms;
@@ -39,5 +39,6 @@ struct slot_export {
 
 /* Returns an error if the export cannot go on. */
 int export_check(const struct slot_export *, uint64_t epoch);
+int export_check_map(const struct slot_export *, const struct shard_map *);
 
 #endif

@@ -68,10 +68,7 @@ static int release(struct slot_export *x, struct write_view *v, struct shard_map
   if (export_check(x, write_view_epoch(v))) return DW_CONFLICT;
   if (!f || f->export_id != x->id || f->holds != FREEZE_WRITES || !x->is_complete)
     return dw_fail(DW_CONFLICT, "the hand-over has taken more than %u ms, so the source takes writes again", FREEZE_MS);
-  bool has_changed = !shard_map_knows(m, &x->target);
-  for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
-    has_changed |= slot_set_has(step.slots, slot) && m->slots[slot].since > x->snapshot_lsn;
-  if (has_changed) return dw_fail(DW_CONFLICT, "the target or the slots have changed since the copy began");
+  if (export_check_map(x, m)) return DW_CONFLICT;
   return shard_map_step(m, &step, shard_own_history(x->e), write_view_lsn(v)) ? DW_CONFLICT : DW_OK;
 }
 
