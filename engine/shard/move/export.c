@@ -57,13 +57,25 @@ static int choose_slots(struct slot_export *x, const struct shard_map *target, s
   return rc;
 }
 
+static int see_import(void *translator, const char *value, size_t n) {
+  struct shard_map *m = shard_map_create();
+  const int rc = m ? shard_map_decode(value, n, m) : DW_NO_MEMORY;
+  if (rc == DW_OK)
+    ((struct translator *)translator)->unfinished_import = m->import.phase ? m->import.attempt : m->failed_attempt;
+  free(m);
+  return rc;
+}
+
 static int take_snapshot(struct slot_export *x) {
   struct database_count counts[DATABASES];
   x->copy.unfinished_bound = long_writes_bound(x->e);
-  const int rc = log_position_snapshot(x->e, NULL, NULL, &x->copy.snapshot, &x->log.at);
+  int rc = log_position_snapshot(x->e, NULL, NULL, &x->copy.snapshot, &x->log.at);
   x->snapshot_lsn = x->log.at.lsn;
   if (key_count_databases(x->e, counts)) x->copy.total_keys = counts[0].keys;
-  return rc;
+  if (rc) return rc;
+  rc = engine_snapshot_look(x->copy.snapshot, NS_CLUSTER, SHARD_MAP_KEY, strlen(SHARD_MAP_KEY), &(struct value_head){0},
+                            see_import, &x->translator);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 static void destroy(struct slot_export *x) {

@@ -3,6 +3,7 @@
 
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/feed/moved.h"
 #include "engine/shard/state.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/index/key_hash.h"
@@ -96,6 +97,7 @@ int translate_key(struct translator *t, struct slice key, struct value_head head
 static int put_token_record(struct translator *t, uint8_t ns, struct slice key, struct slice value) {
   uint8_t head[TOKEN_FIXED_BYTES];
   if (value.n <= sizeof head) return move_batch_damaged();
+  if (t->unfinished_import && get_u64(value.data + 1) == t->unfinished_import) return DW_OK;
   head[0] = value.data[0];
   put_u64(head + 1, t->attempt);
   return batch_add_op(&t->out, &(struct batch_record){OP_PUT, ns, key.data, key.n, head, value.data + sizeof head,
@@ -219,12 +221,14 @@ static int translate_records(struct translator *t, const struct wal_commit *c, b
   return rc;
 }
 
-/* The deletes of orphaned elements are not copied, because the target's own cleanup finds those. */
+/* The deletes of orphaned elements are not copied, because the target's own cleanup finds those. The commits
+ * of other moves concern other slots. */
 int translate_commit(struct translator *t, const struct wal_commit *c) {
   struct survey s = {0};
   struct wal_op op;
   bool has_records = false, is_cleanup = false;
   int rc = DW_OK;
+  if (move_operation_of(c)) return DW_OK;
   for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;)
     if (!(is_cleanup = op.type == OP_DELETE && (op.key[0] == NS_ELEMENTS || op.key[0] == NS_OWNERS))) break;
   for (size_t at = 0; rc == DW_OK && !is_cleanup && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {

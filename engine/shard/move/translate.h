@@ -22,6 +22,8 @@ struct translator {
   uint64_t source_tag;
   dw_lsn attempt;
   dw_batch out; /* every function appends to it */
+  /* The source's own import that had not succeeded at the snapshot, or 0. Its tokens may name writes that are lost. */
+  dw_lsn unfinished_import;
 
   struct hash_index ids;  /* of the large collections that the target has or will get */
   struct hash_index held; /* the reservations that are sent during the freeze */
