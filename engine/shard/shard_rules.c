@@ -257,6 +257,16 @@ static int replace(const struct change *c) {
   return set_addresses(c);
 }
 
+/* Earlier restores can have made the deployment forget generations that this copy has. So a slot that a confirmed shard
+ * serves is that shard's, whatever its generation. */
+static void take_served_slots(const struct change *c, const struct shard_map *other) {
+  const int owner = shard_map_find(c->map, name_of(other));
+  EACH_SLOT(slot) {
+    const struct slot *theirs = &other->slots[slot];
+    if (theirs->state == SLOT_OWNED) set_owner(c, &c->map->slots[slot], owner, theirs->generation);
+  }
+}
+
 static int confirm(const struct change *c) {
   int rc = merge_entries(c);
   struct shard_entry *own = own_entry(c);
@@ -265,6 +275,7 @@ static int confirm(const struct change *c) {
     return dw_fail(DW_INVALID, "the name %s belongs to another cluster; run `dabbawal shard confirm` again", own->name);
   if (!own->is_pending) return DW_OK;
   if ((rc = require_all_maps(c))) return rc;
+  EACH_OTHER(other, c) if (other->is_confirmed && is_current(c->map, other)) take_served_slots(c, other);
   EACH_OTHER(other, c) {
     const int i = shard_map_find(other, own->name);
     const bool knows = i >= 0 && other->shards[i].incarnation == own->incarnation;
