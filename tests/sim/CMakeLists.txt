@@ -93,7 +93,12 @@ dw_sim_test(disasters 120000001 ${link_seeds})
 dw_sim_test(fetch 110000001 ${collection_seeds})
 # The seeds from 130000000 on erase keys.
 dw_sim_test(erasure 130000201 ${erasure_seeds})
+# The seeds from 150000000 on move slots between three shards. From 155000000 on, shards are also restored.
+math(EXPR shard_seeds "(${link_seeds} + 14) / 15")
+dw_sim_test(shards 150000001 ${shard_seeds})
+dw_sim_test(shards_restores 155000001 ${shard_seeds})
 if(replays)
+  dw_sim_test(shards_replay 155005001 1 --twice)
   dw_sim_test(replay 5001 ${replays} --twice)
   math(EXPR member_replays "(${replays} + 4) / 8")
   dw_sim_test(members_replay 10005001 ${member_replays} --twice)

@@ -63,7 +63,7 @@ struct sim_items;
 
 /* ---- what a seed draws ------------------------------------------------------------------------ */
 
-struct plan {
+struct sim_plan {
   unsigned nodes; /* with the primary */
   unsigned named; /* the first so many are in everybody's `peers`; the others follow, and are never promoted */
   int upstream[SIM_NODES];
@@ -109,7 +109,7 @@ uint64_t plan_pick(struct rng *, const uint64_t *of, size_t n);
 #define PICK(r, ...)                                                                                                   \
   plan_pick((r), (const uint64_t[]){__VA_ARGS__}, sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 void plan_draw(struct world *);
-void plan_churn(struct plan *, struct rng *); /* a log that turns over all the time */
+void plan_churn(struct sim_plan *, struct rng *); /* a log that turns over all the time */
 uint32_t plan_acks(const struct world *, int node); /* its own setting */
 uint16_t plan_named(const struct world *); /* the nodes that are in `peers`; bit: node */
 void plan_print(const struct world *);
@@ -351,6 +351,7 @@ struct sim_stats {
       feed_comparisons, feed_undos, feed_snapshots, linked_writes, linked_conflicts, linked_sales, linked_snapshots,
       linked_failovers, linked_lost, linked_restores, linked_rebuilds, linked_twins, linked_unlinks,
       transfers, transfers_committed, callers_died, resolved,
+      shard_attempts, shard_moves, shard_claims,
       erasures, erasures_acked, erasures_complete, erasure_rewrites,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
@@ -371,7 +372,7 @@ struct sim_regions;
 
 struct world {
   uint64_t seed, now, step;
-  struct plan plan;
+  struct sim_plan plan;
   struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news, r_settings, r_collections;
   struct event *heap;
   size_t heap_n, heap_cap;

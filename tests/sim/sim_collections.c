@@ -58,7 +58,7 @@ struct sim_change {
 };
 
 void collections_plan(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   p->feed = w->seed / SEEDS == FIRST_FEED_SEED / SEEDS;
   if (p->feed ? w->seed % 2 : w->seed / SEEDS != FIRST_SEED / SEEDS) return;
   w->r_collections = rng_make(w->seed, 31);

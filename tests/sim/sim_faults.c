@@ -105,7 +105,7 @@ void faults_clock(struct sim_node *n) {
 /* ---- the clock of faults --------------------------------------------------------------------- */
 
 static void fault_event(struct world *w, struct sim_node *none, void *arg) {
-  const struct plan *p = &w->plan;
+  const struct sim_plan *p = &w->plan;
   struct sim_node *n = any_node(w);
   (void)none, (void)arg;
   if (w->healing) return;

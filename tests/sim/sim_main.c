@@ -1,5 +1,6 @@
 /* ./dw sim: runs seeds, in one process or several, and sums up. The first violation ends its process with status 1. */
 #include "tests/sim/links/sim_links.h"
+#include "tests/sim/shards/sim_shards.h"
 #include "tests/sim/two_phase/sim_two_phase.h"
 
 #include <malloc.h>
@@ -31,7 +32,8 @@ static void usage(FILE *to) {
               "Seeds from 110000000 to 119999999 have voters that cannot be promoted.\n"
               "Seeds from 120000000 to 129999999 run two-phase commit while clusters lose history or a site.\n"
               "Seeds from 130000000 to 139999999 erase keys.\n"
-              "Seeds from 140000000 to 149999999 run linked clusters with all types, rebuilds, twins and unlinking.\n");
+              "Seeds from 140000000 to 149999999 run linked clusters with all types, rebuilds, twins and unlinking.\n"
+              "Seeds from 150000000 to 159999999 move slots between three shards.\n");
 }
 
 static double seconds(void) {
@@ -47,6 +49,7 @@ static uint64_t run_world(uint64_t seed, bool trace, struct sim_stats *sum) {
     return links_run(seed, trace, sum);
   if (seed - TWO_PHASE_FIRST_SEED < TWO_PHASE_SEEDS || seed - DISASTER_FIRST_SEED < TWO_PHASE_SEEDS)
     return two_phase_run(seed, trace, sum);
+  if (seed - SHARDS_FIRST_SEED < SHARDS_SEEDS) return shards_run(seed, trace, sum);
   world_run(&w, seed, trace, sum);
   return w.trace_hash;
 }
@@ -120,6 +123,13 @@ static void report(const struct sim_stats *s, double took) {
         "%llu failovers, %llu partitions\n",
         (ull)s->transfers, (ull)s->transfers_committed, (ull)s->callers_died, (ull)s->resolved, (ull)s->crashes,
         (ull)s->failovers, (ull)s->partitions);
+    return;
+  }
+  if (s->shard_attempts) {
+    printf("shards: %llu attempts, %llu ranges moved; %llu writes, %llu reads; %llu crashes, %llu failovers, "
+           "%llu restores, %llu claims\n",
+           (ull)s->shard_attempts, (ull)s->shard_moves, (ull)s->acked, (ull)s->reads, (ull)s->crashes,
+           (ull)s->failovers, (ull)s->restores, (ull)s->shard_claims);
     return;
   }
   if (s->linked_writes) {

@@ -10,7 +10,7 @@ uint64_t plan_pick(struct rng *r, const uint64_t *of, size_t n) {
   return of[rng_below(r, n)];
 }
 
-static void draw_options(struct plan *p, struct rng *r) {
+static void draw_options(struct sim_plan *p, struct rng *r) {
   dw_options *o = &p->opt;
   dw_options_init(o);
   o->mode = (dw_mode)PICK(r, DW_ASYNC, DW_SEMI_SYNC, DW_SYNC, DW_SYNC);
@@ -28,7 +28,7 @@ static void draw_options(struct plan *p, struct rng *r) {
   o->peer_timeout_ms = o->heartbeat_ms * (uint32_t)PICK(r, 3, 5, 10);
 }
 
-static void draw_load(struct plan *p, struct rng *r) {
+static void draw_load(struct sim_plan *p, struct rng *r) {
   p->run_ns = rng_skewed(r, 1500, 20000) * MS;
   p->batch_max = (uint32_t)PICK(r, 1, 2, 8);
   p->burst = (uint32_t)PICK(r, 1, 1, 4, 16);
@@ -44,7 +44,7 @@ static void draw_load(struct plan *p, struct rng *r) {
   p->pause_pct = (uint32_t)PICK(r, 0, 10, 50);
 }
 
-static void draw_faults(struct plan *p, struct rng *r) {
+static void draw_faults(struct sim_plan *p, struct rng *r) {
   p->fault_gap_ns = rng_percent(r, 90) ? PICK(r, 200 * MS, 600 * MS, 2 * SEC) : 0;
   p->crashes = rng_percent(r, 70);
   p->power = rng_percent(r, 60);
@@ -66,20 +66,20 @@ static void draw_faults(struct plan *p, struct rng *r) {
 }
 
 /* Records of one size: in a file that is used again the old ones begin where new ones do. Of a stream of its own. */
-static void draw_sizes(struct plan *p, uint64_t seed) {
+static void draw_sizes(struct sim_plan *p, uint64_t seed) {
   struct rng r = rng_make(seed, 1002);
   p->even = p->burst == 1 && p->batch_max == 1 && rng_percent(&r, 40);
 }
 
 /* Disks that hold the data and some log: what is kept for those who are away has to give way all the time. Of a stream
  * of its own. */
-static void draw_disks(struct plan *p, uint64_t seed) {
+static void draw_disks(struct sim_plan *p, uint64_t seed) {
   struct rng r = rng_make(seed, 1000);
   p->disk_bytes = rng_percent(&r, 8) ? rng_between(&r, 12, 40) * WAL_MIN_SEGMENT_BYTES : 0;
 }
 
 /* A log that turns over all the time, on nodes that restart all the time: retention, recycling, bootstraps. */
-void plan_churn(struct plan *p, struct rng *r) {
+void plan_churn(struct sim_plan *p, struct rng *r) {
   p->run_ns = rng_between(r, 2000, 8000) * MS;
   p->write_gap_ns = p->run_ns / 250;
   p->burst = p->batch_max = 1;
@@ -94,7 +94,7 @@ void plan_churn(struct plan *p, struct rng *r) {
 
 /* As while somebody changes --acks node by node. Of a stream of its own. */
 static void draw_settings(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct rng r = rng_make(w->seed, 1001);
   if (w->lease || p->opt.mode == DW_ASYNC || p->named < p->opt.acks + 2 || !rng_percent(&r, 50)) return;
   p->more_acks = (uint16_t)rng_between(&r, 1, (1u << p->nodes) - 2);
@@ -105,7 +105,7 @@ uint32_t plan_acks(const struct world *w, int node) {
 }
 
 void plan_draw(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct rng *r = &w->r_plan;
   p->nodes = (unsigned)PICK(r, 2, 2, 3, 3, 3, 4, 5);
   fetch_plan_nodes(w);
@@ -148,7 +148,7 @@ uint16_t plan_named(const struct world *w) {
 }
 
 void plan_print(const struct world *w) {
-  const struct plan *p = &w->plan;
+  const struct sim_plan *p = &w->plan;
   const dw_options *o = &p->opt;
   printf("  plan: %u nodes, %u of them named%s, mode %d ack %d acks %u timeout %u ms durability %d sync every %u ms, "
          "segments %llu, "

@@ -405,7 +405,7 @@ void rejoin_check_files(struct world *w, struct sim_node *n) {
 /* ---- what a seed draws, and what it sets going ---------------------------------------------------- */
 
 void rejoin_plan(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct rng *r = &w->r_rejoin;
   unsigned all = (1u << p->nodes) - 1, kind = (unsigned)rng_below(r, 10);
   p->auto_rejoin = kind < 4 ? 0 : kind < 7 ? all : (uint32_t)rng_below(r, all + 1);

@@ -14,7 +14,7 @@
 #include "tests/sim/sim.h"
 
 void restore_plan(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct rng *r = &w->r_restore;
   p->restores = rng_percent(r, 25) && !p->promotions && !w->lease && p->fault_gap_ns;
   p->same_luck = rng_percent(r, 50);

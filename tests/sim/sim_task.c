@@ -3,6 +3,7 @@
 
 #include "engine/commit/request.h"
 #include "engine/core/internal.h"
+#include "tests/sim/sim_fiber.h"
 #include "wal/base/thread_pool.h"
 
 static _Thread_local struct sim_task *current;
@@ -25,6 +26,17 @@ static void pause_task(struct sim_task *t, struct write_request *r, uint64_t dea
   t->request = NULL;
 }
 
+static bool can_pause(void) {
+  return current || fiber_is_running();
+}
+
+static void pause_caller(struct write_request *r, uint64_t deadline_ns) {
+  if (current)
+    pause_task(current, r, deadline_ns);
+  else
+    fiber_pause();
+}
+
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
 bool __real_request_wait(struct env *, struct write_request *, bool soon, uint64_t deadline_ns);
 bool __wrap_request_wait(struct env *, struct write_request *, bool soon, uint64_t deadline_ns);
@@ -33,9 +45,8 @@ bool __wrap_pipeline_wait_moved(dw_engine *, uint64_t until_ns);
 void __wrap_thread_pool_schedule_at(struct thread_pool_job *, struct env *, uint64_t until_ns);
 
 bool __wrap_request_wait(struct env *env, struct write_request *r, bool soon, uint64_t deadline_ns) {
-  struct sim_task *t = current;
-  if (t && !is_signalled(r)) {
-    pause_task(t, r, deadline_ns);
+  if (can_pause() && !is_signalled(r)) {
+    pause_caller(r, deadline_ns);
     if (!is_signalled(r)) return false;
   }
   return __real_request_wait(env, r, soon, deadline_ns);
@@ -43,9 +54,9 @@ bool __wrap_request_wait(struct env *env, struct write_request *r, bool soon, ui
 
 /* The task continues at each poll, which its caller takes for a spurious wakeup. */
 bool __wrap_pipeline_wait_moved(dw_engine *e, uint64_t until_ns) {
-  if (!current) return __real_pipeline_wait_moved(e, until_ns);
+  if (!can_pause()) return __real_pipeline_wait_moved(e, until_ns);
   pthread_mutex_unlock(&e->mu);
-  pause_task(current, NULL, until_ns);
+  pause_caller(NULL, until_ns);
   pthread_mutex_lock(&e->mu);
   return engine_now_ns(e) < until_ns;
 }

@@ -18,7 +18,7 @@ bool erasure_world(const struct world *w) {
 
 /* Without a membership record, an emptied node promises in the place of the old one, so no disk is lost here. */
 static void draw_fixed_peers(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct rng *r = &w->erasures->rng;
   p->run_ns = rng_between(r, 4, 12) * SEC;
   p->write_gap_ns = p->run_ns / rng_between(r, 30, 200) * p->burst;

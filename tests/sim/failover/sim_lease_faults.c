@@ -15,7 +15,7 @@
 /* ---- the plan ------------------------------------------------------------------------------------ */
 
 void lease_draw(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct rng *r = &w->r_lease;
   if (!w->regions && !fetch_world(w) && !rng_percent(r, 33)) return;
   w->lease = calloc(1, sizeof *w->lease);

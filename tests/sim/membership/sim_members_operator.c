@@ -17,7 +17,7 @@ typedef unsigned long long ull;
 /* ---- the plan --------------------------------------------------------------------------------- */
 
 /* Favors protected writes, and a network that is fast enough for a promotion during a short partition. */
-static void draw_load(struct plan *p, struct rng *r) {
+static void draw_load(struct sim_plan *p, struct rng *r) {
   p->opt.mode = (dw_mode)PICK(r, DW_ASYNC, DW_SEMI_SYNC, DW_SYNC, DW_SYNC, DW_SYNC);
   p->opt.acks = p->named > 2 && rng_percent(r, 30) ? 2 : 1;
   if (rng_percent(r, 70)) {
@@ -38,7 +38,7 @@ static void draw_load(struct plan *p, struct rng *r) {
   p->job_ns_max = (uint32_t)PICK(r, 1 * MS, 20 * MS, 100 * MS);
 }
 
-static void draw_faults(struct plan *p, struct rng *r) {
+static void draw_faults(struct sim_plan *p, struct rng *r) {
   p->fault_gap_ns = PICK(r, 500 * MS, 2 * SEC, 5 * SEC);
   p->role_gap_ns = PICK(r, 1 * SEC, 3 * SEC, 10 * SEC);
   p->promotions = true;
@@ -50,14 +50,14 @@ static void draw_faults(struct plan *p, struct rng *r) {
 }
 
 void members_draw_basics(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   for (unsigned i = 0; i < p->nodes; i++) p->upstream[i] = i ? 0 : -1;
   draw_load(p, &w->members->rng);
   draw_faults(p, &w->members->rng);
 }
 
 static void draw_world(struct world *w) {
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct sim_members *m = w->members;
   struct rng *r = &m->rng;
   p->nodes = (unsigned)PICK(r, 3, 4, 4, 5, 5);
@@ -77,7 +77,7 @@ static void draw_world(struct world *w) {
 
 bool members_plan(struct world *w) {
   const uint64_t range = w->seed / MEMBERS_FIRST_SEED;
-  const struct plan *p = &w->plan;
+  const struct sim_plan *p = &w->plan;
   if ((range < 1 || range > 4) && !w->erasures) return false;
   struct sim_members *m = w->members = calloc(1, sizeof *m);
   m->rng = rng_make(w->seed, 29);

@@ -20,7 +20,7 @@ static const char *const names[SIM_REGIONS] = {"r0", "r1", "r2"};
 static unsigned draw_layout(struct world *w) {
   static const char *const layouts[] = {"01", "01", "001", "001", "011", "0001", "0011", "012", "012", "00112"};
   struct sim_regions *g = w->regions;
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   const char *layout = layouts[rng_below(&g->rng, sizeof layouts / sizeof *layouts)];
   p->named = (unsigned)strlen(layout);
   p->nodes = p->named + (p->named < SIM_NODES && rng_percent(&g->rng, 30));
@@ -54,7 +54,7 @@ static void make_flap(struct world *w) {
 void regions_plan(struct world *w) {
   struct sim_regions *g = w->regions = calloc(1, sizeof *g);
   struct sim_members *m = w->members;
-  struct plan *p = &w->plan;
+  struct sim_plan *p = &w->plan;
   struct rng *r = &g->rng;
   g->rng = rng_make(w->seed, 30);
   const unsigned regions = draw_layout(w);

@@ -69,8 +69,10 @@ struct bank_world {
   struct bank_call *calls;
   enum { DISASTER_NONE, DISASTER_HISTORY, DISASTER_SITE } disaster;
   struct rng r_disaster, r_clocks;
-  bool wrong_clocks;             /* of the first cluster at its gaps, and of callers */
-  unsigned transfers_before_gap; /* these may have lost a part in some cluster */
+  bool wrong_clocks;                        /* of the first cluster at its gaps, and of callers */
+  unsigned transfers_before_gap;            /* these may have lost a part in some cluster */
+  uint64_t memtable_bytes;                  /* 0: as small as a segment */
+  void (*before_close)(struct bank_node *); /* of its engine; may be NULL */
 };
 
 /* sim_two_phase_world.c */
@@ -91,6 +93,7 @@ struct bank_key bank_key(char kind, unsigned number); /* 'a' for an account, 'r'
 void bank_create(struct bank *);
 void bank_destroy(struct bank *);
 uint64_t bank_wall_ns(const struct bank *);
+bool bank_restart(struct bank *); /* returns true if the primary was down, and has started now */
 void bank_step(struct bank *);
 void bank_write_now(struct bank *, write_decide_fn, void *arg);
 void bank_crash(struct bank *, bool power_cut);

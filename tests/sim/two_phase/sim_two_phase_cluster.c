@@ -49,7 +49,8 @@ static void open_engine(struct bank_node *n, dw_role role, dw_history_gap gap) {
   o.durability = DW_DURABILITY_OS;
   o.ack_timeout_ms = 1000;
   o.sync_interval_ms = 10000;
-  o.segment_bytes = o.memtable_bytes = 65536;
+  o.segment_bytes = 65536;
+  o.memtable_bytes = greatest(o.segment_bytes, n->bank->w->memtable_bytes);
   o.retain_bytes = 1u << 30; /* a new follower copies the whole log */
   o.retain_ms = UINT64_MAX;
   o.listen = "node"; /* without it, a node retains no log for followers */
@@ -65,6 +66,7 @@ static void open_engine(struct bank_node *n, dw_role role, dw_history_gap gap) {
 
 static void kill_engine(struct bank_node *n) {
   if (!n->e) return;
+  if (n->bank->w->before_close) n->bank->w->before_close(n);
   disk_kill(n->disk);
   (void)engine_close(n->e);
   n->e = NULL;
@@ -156,16 +158,19 @@ void bank_replicate(struct bank *b) {
 
 /* ---- the primary ----------------------------------------------------------------------------------- */
 
+bool bank_restart(struct bank *b) {
+  if (b->primary->e || b->down_until > b->w->now) return false;
+  bank_trace(b, "the primary starts");
+  open_engine(b->primary, DW_PRIMARY, DW_GAP_NONE);
+  if (!copy_log(b)) add_follower(b);
+  return true;
+}
+
 void bank_step(struct bank *b) {
   struct bank_world *w = b->w;
   if (b->deposed_until <= w->now) discard(b->deposed);
   while (b->deposed->e && engine_step(b->deposed->e)) continue;
-  if (!b->primary->e) {
-    if (b->down_until > w->now) return;
-    bank_trace(b, "the primary starts");
-    open_engine(b->primary, DW_PRIMARY, DW_GAP_NONE);
-    if (!copy_log(b)) add_follower(b);
-  }
+  if (!b->primary->e && !bank_restart(b)) return;
   for (uint64_t n = rng_below(&w->r_schedule, 12); n && engine_step(b->primary->e); n--) continue;
   if (b->follower_stalled_until <= w->now && rng_percent(&w->r_schedule, 70)) bank_replicate(b);
 }
