@@ -16,7 +16,7 @@ function(dw_fuzz_program name)
 endfunction()
 
 # Writes what the production encoders make: fuzz_seeds DIR fills DIR/NAME for each target.
-dw_fuzz_program(fuzz_seeds support/seeds.c support/seeds_log.c support/seeds_talk.c)
+dw_fuzz_program(fuzz_seeds support/seeds.c support/seeds_log.c support/seeds_shard.c support/seeds_talk.c)
 
 set(seeds ${CMAKE_CURRENT_BINARY_DIR}/seeds)
 if(NOT DW_FUZZ)

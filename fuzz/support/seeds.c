@@ -626,6 +626,7 @@ int main(int argc, char **argv) {
   membership("three", 3, 0);
   membership("full", DW_MAX_MEMBERS, MEMBER_ENTRIES_MAX - DW_MAX_MEMBERS);
   seeds_log();
+  seeds_shard();
   seeds_talk();
   return 0;
 }

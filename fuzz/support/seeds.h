@@ -14,6 +14,7 @@ static inline void add_u8(struct buf *b, uint8_t v) { add(b, &v, 1); }
 static inline void add_text(struct buf *b, const char *s) { add(b, s, strlen(s)); }
 
 void seeds_log(void);
+void seeds_shard(void);
 void seeds_talk(void);
 
 #endif
