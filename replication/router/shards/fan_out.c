@@ -40,7 +40,7 @@ static void send_to_shards(struct client *c, struct request *q) {
 }
 
 static void merge_shards(struct client *c, const struct request *q) {
-  for (const struct part *p = q->parts; p; p = p->next) {
+  for (struct part *p = q->parts; p; p = p->next) {
     if (q->plan.how == MERGE_SUCCESS && !part_failed(p)) {
       merge_replies(c, p, MERGE_SAME);
       return;

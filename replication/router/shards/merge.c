@@ -1,6 +1,5 @@
 /* Makes one reply of the replies of several shards. See parts.h. */
-#include <stdlib.h>
-
+#include "engine/txn/counter.h"
 #include "replication/router/shards/parts.h"
 #include "replication/util/error_reply.h"
 
@@ -33,22 +32,29 @@ static struct reply_header header_at(const struct part *p, size_t at) {
   return h;
 }
 
-/* Returns the integer at this index of an array. Any other reply counts as an array of itself. */
-static long long integer_of(const struct part *p, size_t index) {
-  struct reply_header h = header_at(p, 0);
-  size_t at = 0;
-  for (size_t i = h.kind == '*' ? index + 1 : 0; i; i--) h = header_at(p, at += h.size);
-  return h.kind == ':' ? strtoll((const char *)p->reply.data + at + 1, NULL, 10) : 0;
+/* Returns the integer at the part's position, and advances over it. Anything else counts as 0. */
+static int64_t next_integer(struct part *p) {
+  const struct reply_header h = header_at(p, p->position);
+  int64_t value;
+  const bool is_valid =
+      h.kind == ':' && counter_parse((const char *)p->reply.data + p->position + 1, h.size - 3, &value);
+  p->position += h.size + h.body;
+  return is_valid ? value : 0;
 }
 
-static void merge_integers(struct client *c, const struct part *parts, enum merge how) {
-  const struct reply_header h = header_at(parts, 0);
-  if (h.kind == '*') front_check(c, resp_array(&c->front->reply, h.values));
-  for (size_t i = 0; i < (h.kind == '*' ? h.values : 1); i++) {
-    long long result = integer_of(parts, i);
-    for (const struct part *p = parts->next; p; p = p->next) {
-      const long long value = integer_of(p, i);
-      result = how == MERGE_SUM ? result + value : value < result ? value : result;
+/* A reply that is not an array counts as an array of itself. */
+static void merge_integers(struct client *c, struct part *parts, enum merge how) {
+  const struct reply_header first = header_at(parts, 0);
+  for (struct part *p = parts; p; p = p->next) p->position = header_at(p, 0).kind == '*' ? header_at(p, 0).size : 0;
+  if (first.kind == '*') front_check(c, resp_array(&c->front->reply, first.values));
+  for (size_t i = 0; i < (first.kind == '*' ? first.values : 1); i++) {
+    int64_t result = next_integer(parts);
+    for (struct part *p = parts->next; p; p = p->next) {
+      const int64_t value = next_integer(p);
+      if (how == MERGE_LEAST)
+        result = value < result ? value : result;
+      else if (__builtin_add_overflow(result, value, &result))
+        result = INT64_MAX;
     }
     front_check(c, resp_int(&c->front->reply, result));
   }
@@ -74,7 +80,7 @@ static const struct part *choose_at_random(const struct client *c, const struct 
   return chosen;
 }
 
-void merge_replies(struct client *c, const struct part *parts, enum merge how) {
+void merge_replies(struct client *c, struct part *parts, enum merge how) {
   if (how == MERGE_SUM || how == MERGE_LEAST)
     merge_integers(c, parts, how);
   else if (how == MERGE_LISTS)

@@ -108,7 +108,7 @@ void lane_send(struct client *, uint8_t shard, struct part *, struct slice reque
 /* merge.c. These append the reply to front.reply. */
 /* Returns false, and appends nothing, if no part has failed. `changes`: the parts that succeeded had an effect. */
 bool merge_failure(struct client *, const struct part *, bool changes);
-void merge_replies(struct client *, const struct part *, enum merge); /* not for MERGE_VALUES */
+void merge_replies(struct client *, struct part *, enum merge); /* not for MERGE_VALUES */
 
 /* split.c */
 void split_start(struct client *, struct request *, struct slice bytes); /* the request is at client.sent */

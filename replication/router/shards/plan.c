@@ -4,6 +4,7 @@
 #include "engine/shard/slots.h"
 #include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/shards/command_slots.h"
 
 /* The first rule that fits applies. Without a rule, a command with keys goes to their slot, and any other command is
  * refused. A new command therefore never reaches only one shard by accident. */
@@ -119,7 +120,7 @@ struct shard_plan plan_queued_command(const struct cmd *cmd) {
 }
 
 int plan_explain(enum refusal why, const struct cmd *cmd, struct buf *out) {
-  if (why == REFUSE_CROSS_SLOT) return resp_error(out, "CROSSSLOT Keys in request don't hash to the same slot");
+  if (why == REFUSE_CROSS_SLOT) return resp_error(out, CROSSSLOT);
   const size_t name = has_own_token(cmd) ? 2 : 0;
   switch (why) {
   case REFUSE_SETTING:

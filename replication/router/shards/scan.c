@@ -54,7 +54,7 @@ static bool load_scan(struct client *c, struct request *q, struct coverage *stat
   struct cmd cmd;
   if (!front_parse(c, first_request_bytes(c), &cmd)) return false;
   if (!cmd_cursor(&cmd, 1, &q->cursor)) {
-    front_check(c, resp_error(&c->front->reply, "ERR invalid cursor"));
+    front_check(c, resp_error(&c->front->reply, INVALID_CURSOR));
     return false;
   }
   const size_t index = find_scan(s, q->cursor);
@@ -101,7 +101,7 @@ static int read_page(const struct buf *page, const struct slot_set *slots, uint6
     if ((rc = reply_header_parse(&node_replies, page->data + at, page->len - at, &h))) return rc;
     if (h.kind != '$') continue;
     const uint8_t *text = page->data + at + h.size;
-    if (values == 1) *cursor = strtoull((const char *)text, NULL, 10);
+    if (values == 1 && !cmd_cursor(&(struct cmd){1, &text, (size_t[]){h.body - 2}}, 0, cursor)) return DW_CORRUPT;
     if (values == 1 || !slot_set_has(slots, key_slot(text, h.body - 2))) continue;
     rc = buf_append(keys, page->data + at, h.size + h.body);
     ++*count;
