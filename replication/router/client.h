@@ -82,6 +82,8 @@ struct request {
   struct attempts attempts;
   bool reads, blocks, weakened;
   bool wrap; /* the router adds DW.ONCE and `token` */
+  /* Another lane may have run it, and only the setup of a link prepares a node for repeats. */
+  bool needs_new_link;
   bool token_made;
   bool known;     /* QUEUES: the router knows a command of that name */
   bool oversized; /* it stands for a command that was too large; see oversized.h */

@@ -72,8 +72,9 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
     return;
   }
   if (q->wrap && q->attempts.maybe_done && c->links[c->node]->repeating && !c->committed &&
-      starts_with(reply, n, "-CONFLICT ")) {  /* DW.REPEATING has revoked the token */
-    if (c->lane && q->plan.slot != NO_SLOT) { /* the lost reply may have been MOVED */
+      starts_with(reply, n, "-CONFLICT ")) { /* DW.REPEATING has revoked the token */
+    /* The lost reply may have been MOVED. */
+    if (c->lane && q->plan.slot != NO_SLOT && !lane_may_have_run_later(c)) {
       request_at(c, c->head)->attempts.maybe_done = false;
       lane_return_first(c);
       return;

@@ -52,7 +52,10 @@ static bool repeats_token(const struct request *q) {
 static void revoke_skipped_writes(struct client *c, struct link *l) {
   size_t count = 0;
   char start[48];
-  for (size_t i = c->head; i < c->tail; i++) count += repeats_token(request_at(c, i));
+  for (size_t i = c->head; i < c->tail; i++) {
+    count += repeats_token(request_at(c, i));
+    request_at(c, i)->needs_new_link = false;
+  }
   if (count < 2) return;
   wire_put(&l->wire, start, (size_t)snprintf(start, sizeof start, "*%zu\r\n$12\r\nDW.REPEATING\r\n", count + 1));
   for (size_t i = c->head; i < c->tail; i++)
@@ -283,7 +286,7 @@ static bool may_join(struct client *c, const struct request *q) {
   if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) return false; /* they may have to pin */
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->publishes && !publishes_may_send(c, q)) return false;
-  if (q->blocks || (q->effect == EXECUTES && c->watch_lost)) return false;
+  if (q->blocks || q->needs_new_link || (q->effect == EXECUTES && c->watch_lost)) return false;
   if (q->after > c->head || c->links[c->node]->refuses) return false;
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
   /* A node of an earlier release runs what follows a refused MULTI, unless it has accepted one on the same link. */
@@ -353,6 +356,10 @@ static bool start_first(struct client *c) {
     if (c->node != NO_NODE && c->links[c->node]->fresh) forward_drop_link(c); /* its setup was for this request */
     lane_return_first(c);
     return true;
+  }
+  if (q->needs_new_link) {
+    c->watch_lost |= c->watching;
+    forward_close_links(c, NO_NODE);
   }
   const bool node_refuses = c->node != NO_NODE && c->links[c->node]->refuses;
   if (q->route == TO_ROUTER && !(q->harmless && node_refuses)) {

@@ -34,6 +34,8 @@ bool lane_is_held_back(const struct client *);
 /* True if the request must not be sent, because its slot is moving. lane_return_first then gives it back. */
 bool lane_recalls(const struct client *, const struct request *);
 void lane_return_first(struct client *); /* the first request must have no attempt in flight */
+/* True if a write that follows the first request, and has its slot, may have run. */
+bool lane_may_have_run_later(const struct client *);
 /* Call when the reply to the first request is an error. Returns true if the lane no longer has that request. */
 bool lane_take_error(struct client *, const uint8_t *error, size_t n);
 void lane_add_to_reply(struct client *, const void *bytes, size_t n);

@@ -1,4 +1,5 @@
 /* Passes parts to the lanes, and takes their replies. See front.h. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "replication/router/forward_links.h"
@@ -62,7 +63,6 @@ void lane_send(struct client *c, uint8_t shard, struct part *p, struct slice req
   if (p->command.len) request = (struct slice){p->command.data, p->command.len};
   if (buf_append(&lane->wire.in, request.data, request.n)) client_end(c, NULL);
   if (!l->first) lane->waiting_ms = p->request < l->late_until ? l->late_since_ms : p->held_ms;
-  if (p->attempts.maybe_done && lane->node == NO_NODE) forward_close_links(lane, NO_NODE); /* see open_link */
   part_count_memory(c, p);
   p->state = PART_SENT;
   p->shard = shard;
@@ -91,7 +91,7 @@ void lane_classify(struct client *lane, struct request *q) {
   if (p->needs_primary) q->route = TO_PRIMARY;
   if (p->needs_primary && q->attempts.changes) q->after = lane->tail;
   if (p->attempts.maybe_done) {
-    q->attempts.maybe_done = true;
+    q->attempts.maybe_done = q->needs_new_link = true;
     q->attempts.has_token &= p->attempts.has_token;
     q->token = p->token;
     q->token_made = q->wrap;
@@ -145,6 +145,13 @@ bool lane_recalls(const struct client *lane, const struct request *q) {
   if (q->plan.kind != PLAN_SLOT || q->plan.slot == NO_SLOT) return false;
   return table_of(lane)->owner[q->plan.slot] != lane->lane->shard ||
          slot_set_has(&lane->outer->front->held, (unsigned)q->plan.slot);
+}
+
+bool lane_may_have_run_later(const struct client *lane) {
+  const int slot = request_at(lane, lane->head)->plan.slot;
+  for (size_t i = lane->head + 1; i < lane->tail; i++)
+    if (request_at(lane, i)->plan.slot == slot && request_at(lane, i)->attempts.maybe_done) return true;
+  return false;
 }
 
 /* ---- replies --------------------------------------------------------------------------------------- */
@@ -231,7 +238,9 @@ void lane_return_first(struct client *lane) {
 
 /* A script or SORT can use a key that is not among its arguments. */
 static bool names_other_slot(const struct part *p, const uint8_t *error, size_t n) {
-  return has_code(error, n, "-MOVED ") && strtol((const char *)error + strlen("-MOVED "), NULL, 10) != p->slot;
+  char own[32];
+  snprintf(own, sizeof own, "-MOVED %d ", p->slot);
+  return has_code(error, n, "-MOVED ") && !has_code(error, n, own);
 }
 
 bool lane_take_error(struct client *lane, const uint8_t *error, size_t n) {

@@ -2,6 +2,7 @@
 # test: asan tsan coverage lua
 
 import concurrent.futures
+import hashlib
 import sys
 import threading
 
@@ -81,6 +82,8 @@ def check_scripts(client):
     digest = client.call("SCRIPT", "LOAD", "return redis.call('incr', KEYS[1])")
     assert answers(client, ("EVALSHA", digest, 1, LOW), ("EVALSHA", digest, 1, HIGH), ("EVALSHA", digest, 2, LOW, HIGH)) == [1, 5, "CROSSSLOT"]
     assert answers(client, ("EVAL", "return redis.call('get', ARGV[1])", 1, LOW, HIGH), ("EVAL", "return redis.call('get', ARGV[1])", 0, HIGH)) == ["CROSSSLOT"] * 2
+    many = 150_000  # a merge in quadratic time would block the router for over a minute
+    assert client.call("SCRIPT", "EXISTS", *["0"] * many, digest) == [0] * many + [1]
     assert client.pipeline(("SCRIPT", "EXISTS", digest, "0" * 40), ("SCRIPT", "FLUSH"))[0] == [1, 0]
     assert answers(client, ("EVALSHA", digest, 1, LOW), ("EVALSHA", digest, 1, HIGH)) == ["NOSCRIPT"] * 2
     assert client.pipeline(("EVAL", "return redis.call('incr', KEYS[1])", 1, LOW), ("PING",), ("EVALSHA", digest, 1, HIGH)) == [2, "PONG", 6]
@@ -256,6 +259,44 @@ def a_later_write_waits_for_one_that_will_be_redirected(processes):
     assert [client.reply() for _ in range(4)] == [1, 2, ["first", "second"], 1]
 
 
+def lose_a_refusal(processes):
+    """The node refuses a write and runs the next one, and both replies are lost. A write to another shard is held up."""
+    shards = Shards(processes)
+    a, b = shards.enroll(RelayedShard(processes, "a", Relay)), shards.enroll(RelayedShard(processes, "b", DelayingRelay))
+    shards.move(key_slot(HIGH), b)
+    router = await_slots(Router(processes, a.relay).start("--timeout=50s"), a=SLOTS - 1, b=1)
+    client, script = router.connect(), "return redis.call('set', KEYS[1], 'earlier')"
+    refused = "EVALSHA", hashlib.sha1(script.encode()).hexdigest(), 1, LOW
+    assert answers(client, refused, ("DEL", HIGH)) == ["NOSCRIPT", 0]
+    a.relay.mute_from(b"EVALSHA")
+    b.relay.delay(b"held up")
+    client.send(("SET", HIGH, "held up"), refused, ("SET", LOW, "later"))
+    await_("the later write", lambda: a.relay.muted and b.relay.held and a.call("GET", LOW) == "later")
+    for shard in shards:
+        shard.call("SCRIPT", "LOAD", script)
+    return shards, router, client
+
+
+def check_that_the_refusal_stands(shards, router, client):
+    a, b = shards
+    a.relay.cut()
+    await_("the router to repeat the writes", lambda: router.status()["retries"])
+    b.relay.resume()
+    seen = [client.raw().split()[0] for _ in range(3)], client.call("GET", LOW)
+    assert seen == ([b"+OK", b"-TRYAGAIN", b"+OK"], "later"), seen
+
+
+def a_refused_write_is_not_repeated_after_a_later_one(processes):
+    check_that_the_refusal_stands(*lose_a_refusal(processes))
+
+
+def a_refused_write_is_not_repeated_on_a_busy_new_owner(processes):
+    shards, router, client = lose_a_refusal(processes)
+    shards.move(key_slot(LOW), shards.shards[1])
+    await_slots(router, a=SLOTS - 2, b=2)
+    check_that_the_refusal_stands(shards, router, client)
+
+
 def moving_slots_escape_no_scan_or_flush(processes):
     shards = Shards(processes)
     a, b = shards.add("a"), shards.enroll(RelayedShard(processes, "b", DelayingRelay))
@@ -313,4 +354,5 @@ def replies_that_wait_count_towards_the_memory_limit(processes):
 
 play(commands_reach_their_shards, clients_stay_while_shards_come_and_go, writes_take_effect_once_across_moves_and_failovers,
      a_write_whose_reply_is_lost_during_a_move_runs_once, a_later_write_waits_for_one_that_will_be_redirected, moving_slots_escape_no_scan_or_flush,
-     a_replaced_shard_is_followed, replies_that_wait_count_towards_the_memory_limit)
+     a_replaced_shard_is_followed, replies_that_wait_count_towards_the_memory_limit, a_refused_write_is_not_repeated_after_a_later_one,
+     a_refused_write_is_not_repeated_on_a_busy_new_owner)
