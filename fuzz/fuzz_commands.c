@@ -1,5 +1,5 @@
 /* Redis commands from a socket to the store: the real server and the real engine on a store and files in memory, one
- * for the life of the process. Each input is a connection of its own; keys are removed after it.
+ * for the life of the process. Each input is a connection of its own; keys and the shard map are removed after it.
  *
  * Checked: everything that comes back is well-formed RESP, of version 2 unless HELLO was said; each command gets
  * exactly one reply (a subscription one or more), up to the one that ends the connection, whatever was pipelined; the
@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
+#include "engine/shard/shard.h"
 #include "fuzz/support/fuzz.h"
 #include "replication/tls/tls.h"
 #include "replication/server/resp/protocol/codec.h"
@@ -254,6 +255,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   buf_free(&in);
   if (e.cut)
     (void)dw_delete(engine, NULL, "-", 1, NULL); /* writes of a connection that ended may be under way: let them pass */
+  if (shard_in_use(engine))
+    CHECK(shard_change(engine, &(struct shard_step){SHARD_LEAVE, .force = true}, NULL) == DW_OK);
   check_and_clear(size % 4 == 0);
   return 0;
 }
