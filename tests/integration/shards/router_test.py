@@ -259,6 +259,21 @@ def a_later_write_waits_for_one_that_will_be_redirected(processes):
     assert [client.reply() for _ in range(4)] == [1, 2, ["first", "second"], 1]
 
 
+def a_write_that_ignores_its_key_is_redirected_too(processes):
+    """If the old owner answered it, the router would have to fail the write before it."""
+    shards = Shards(processes)
+    a, b = shards.enroll(RelayedShard(processes, "a", DelayingRelay)), shards.add("b")
+    client = await_slots(Router(processes, b.primary).start("--timeout=50s"), a=SLOTS, b=0).connect()
+    later = ("EVAL", "return 7", 1, LOW), ("SET", LOW, 1, "EX", 0)
+    assert answers(client, *later) == [7, "ERR"]
+    a.relay.delay(b"RPUSH")
+    client.send(("RPUSH", LOW, "first"), *later)
+    a.relay.await_held()
+    shards.move(key_slot(LOW), b)
+    a.relay.resume()
+    assert [client.raw().split()[0] for _ in range(3)] == [b":1", b":7", b"-ERR"]
+
+
 def lose_a_refusal(processes):
     """The node refuses a write and runs the next one, and both replies are lost. A write to another shard is held up."""
     shards = Shards(processes)
@@ -355,4 +370,4 @@ def replies_that_wait_count_towards_the_memory_limit(processes):
 play(commands_reach_their_shards, clients_stay_while_shards_come_and_go, writes_take_effect_once_across_moves_and_failovers,
      a_write_whose_reply_is_lost_during_a_move_runs_once, a_later_write_waits_for_one_that_will_be_redirected, moving_slots_escape_no_scan_or_flush,
      a_replaced_shard_is_followed, replies_that_wait_count_towards_the_memory_limit, a_refused_write_is_not_repeated_after_a_later_one,
-     a_refused_write_is_not_repeated_on_a_busy_new_owner)
+     a_refused_write_is_not_repeated_on_a_busy_new_owner, a_write_that_ignores_its_key_is_redirected_too)

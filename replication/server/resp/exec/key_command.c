@@ -29,6 +29,7 @@
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/recovery.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/redirect.h"
 #include "replication/server/resp/two_phase/two_phase_job.h"
 #include "wal/base/minmax.h"
 #include "wal/base/page_alloc.h"
@@ -528,6 +529,8 @@ static int run_commands(struct job *j, struct key_command *e) {
 /* The log leader checks these each time, also when it takes over a worker's result. The job ends if *replied is set. */
 static int check_conditions(struct job *j, struct key_command *e, bool *replied) {
   int rc = job_watched(j, e->log);
+  /* Dispatch does not redirect a job with a token, and the guard sees only the keys that the job really uses. */
+  if (rc == DW_OK && j->used.any) rc = redirect_check_slot(j->server->e, j->used.slot);
   if (rc == DW_OK && j->libraries.needed) rc = job_libraries_read(j, e);
   if (rc || !j->wraps) return rc;
   const struct cmd cmd = job_command(j, 0);

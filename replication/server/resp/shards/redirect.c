@@ -234,11 +234,13 @@ enum redirect_verdict redirect_check(struct conn *c, const struct cmd *whole, co
 
 /* ---- in a job -------------------------------------------------------------------------------------- */
 
-int redirect_check_channel(dw_engine *e, const uint8_t *sharded_channel, size_t n) {
-  if (!shard_in_use(e)) return DW_OK;
-  const uint16_t slot = key_slot(sharded_channel, n);
+int redirect_check_slot(dw_engine *e, uint16_t slot) {
   if (shard_slot_service(e, slot) == SLOT_SERVED) return DW_OK;
   return dw_fail_slot(dw_fail(DW_WRONG_SHARD, "this shard does not serve slot %u", slot), slot);
+}
+
+int redirect_check_channel(dw_engine *e, const uint8_t *sharded_channel, size_t n) {
+  return shard_in_use(e) ? redirect_check_slot(e, key_slot(sharded_channel, n)) : DW_OK;
 }
 
 int redirect_check_script_command(struct key_command *e, const struct cmd *cmd, const struct cmd_spec *spec) {

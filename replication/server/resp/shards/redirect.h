@@ -24,7 +24,8 @@ void redirect_reply(struct conn *, struct buf *out, const struct dw_message *why
  * command has no slot or the client expects the refusal of an ordinary cluster. */
 bool redirect_to_primary(struct conn *, struct buf *out);
 
-/* These two are for a job on a shard, on any thread. They return DW_OK or DW_WRONG_SHARD, which fails the whole job. */
+/* These are for a job on a shard, on any thread. They return DW_OK or DW_WRONG_SHARD, which fails the whole job. */
+int redirect_check_slot(dw_engine *, uint16_t slot);
 int redirect_check_script_command(struct key_command *, const struct cmd *, const struct cmd_spec *);
 int redirect_check_channel(dw_engine *, const uint8_t *sharded_channel, size_t n); /* also if it is not a shard */
 
