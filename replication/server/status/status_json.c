@@ -619,10 +619,10 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
       regions_json_add(o, s, e) && add_archive(o, s) && add_delay(o, s) && consumer_status_json(o, &e->consumers) &&
       policy_status_json(o, &e->policies) && residency_status_json(o, &e->residency) &&
       migration_status_json(o, &e->migration) && link_status_json(o, &e->links) &&
-      prepared_status_json(o, &e->prepared) && erasure_status_json(o, &e->erasures) && shard_status_json(o, &e->shard) &&
-      json_text(o, "copy_of", s->copy_of) && add_history(o, &e->history) && add_disk(o, &e->node_forecast.disk) &&
-      add_doubt(o, &e->node_forecast.doubt) && add_process(o, &e->process) && add_memory(o, s, e) &&
-      add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e);
+      prepared_status_json(o, &e->prepared) && erasure_status_json(o, &e->erasures) &&
+      shard_status_json(o, &e->shard) && json_text(o, "copy_of", s->copy_of) && add_history(o, &e->history) &&
+      add_disk(o, &e->node_forecast.disk) && add_doubt(o, &e->node_forecast.doubt) && add_process(o, &e->process) &&
+      add_memory(o, s, e) && add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e);
   char *text = json_finish(o, complete);
   if (text && n) *n = strlen(text);
   return text;
