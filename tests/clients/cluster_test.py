@@ -1,0 +1,207 @@
+"""Runs Redis Cluster clients while slots move and primaries fail. They have their default settings, apart from longer timeouts.
+
+usage: cluster_test.py SOURCE_DIR BUILD_DIR [SCENE...]
+
+Each program in cluster/ takes the first shard's ports, its own name and, for TLS, a CA file and the password of root. It repeats
+several jobs at once, and prints "JOB ok" or "JOB error TEXT" after each round. A round uses new keys, so an error does not spoil the
+next one. The test feeds the job "pop", which therefore is blocked during each move.
+
+A move must cause no error. A killed primary may, but all jobs must then recover without a restart. No shard gives away
+its last slot, because node-redis then closes its connections to that shard with requests in flight.
+"""
+# test: lua npm seconds=30
+
+import collections
+import concurrent.futures
+import itertools
+import os
+import subprocess
+import sys
+import threading
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from beside_redis import peer_path
+from nodes import Refused, read_reply, run
+from processes import HOST, await_, eventually
+from scenes import BUILD, SOURCE, has_npm_packages, play, skip
+from shard_cluster import PASSWORD, Shards, key_slot
+
+PROGRAMS = f"{SOURCE}/tests/clients/cluster"
+FIXED_KEYS = 40  # fixed:N has the value N
+JOBS = {"commands", "pipeline", "transaction", "script", "pop", "scan", "replica", "publish", "subscribe", "spublish", "ssubscribe"}
+
+
+def libraries():
+    """Returns the command and the jobs of each."""
+    found = {"redis-py-4": (["/usr/bin/python3", f"{PROGRAMS}/redis_py.py"], JOBS - {"transaction", "scan", "replica", "spublish", "ssubscribe"})}
+    if os.path.exists(python := f"{SOURCE}/build/peers/redis-py/bin/python"):
+        found["redis-py-7"] = [python, f"{PROGRAMS}/redis_py.py"], JOBS
+    else:
+        skip("redis-py 7 is not installed; run ./dw setup full")
+    if has_npm_packages():
+        for name in "ioredis", "node_redis":
+            found[name] = ["env", f"NODE_PATH={BUILD}/clients/node_modules", "node", f"{PROGRAMS}/{name}.js"], JOBS
+    return found
+
+
+class Application(threading.Thread):
+    """Runs one program, and counts its rounds."""
+
+    def __init__(self, shards, name, command, jobs):
+        super().__init__(name=name, daemon=True)
+        self.jobs, self.errors, self.streaks = jobs, [], collections.Counter()  # the good rounds since a job's last error
+        access = [f"{shards.certs}/ca.crt", PASSWORD] if shards.certs else []
+        ports = ",".join(str(node.resp) for node in shards.shards[0].nodes)
+        with open(f"{shards.processes.dir}/{name}.log", "w") as log:
+            self.process = subprocess.Popen([*command, ports, name, *access], stdout=subprocess.PIPE, stderr=log, text=True)
+        shards.processes.running.append(self.process)
+        self.start()
+
+    def run(self):
+        for line in self.process.stdout:
+            job, result = line.rstrip().split(" ", 1)
+            if result == "ok":
+                self.streaks[job] += 1
+            else:
+                self.streaks[job] = 0
+                self.errors.append(f"{self.name}: {job}: {result}")
+
+
+class Applications:
+    def __init__(self, shards, without=None):
+        self.shards = shards
+        with shards.client() as client:
+            for n in range(FIXED_KEYS):
+                client.call("SET", f"fixed:{n}", n)
+        self.all = [Application(shards, name, *library) for name, library in libraries().items() if name != without]
+        self.expect_no_error("the start")
+
+    def await_rounds(self, event, may_fail):
+        """Waits until each job has had two good rounds in a row. The second has begun after the event."""
+        def behind():
+            assert all(app.process.poll() is None for app in self.all), f"a program has ended after {event}"
+            errors = collections.Counter(error for app in self.all for error in app.errors)
+            assert may_fail or not errors, f"errors after {event}: {errors}"
+            late = [(app.name, job) for app in self.all for job in app.jobs if app.streaks[job] < 2]
+            for queue in (f"{name}:queue" for name, job in late if job == "pop"):
+                if not client.call("LLEN", queue):
+                    client.call("RPUSH", queue, "work")
+            return late and (late, errors.most_common(5))
+
+        for app in self.all:
+            app.streaks.clear()
+        with self.shards.client() as client:
+            eventually(f"all jobs to go on after {event}", behind, lambda late: not late)
+
+    def expect_no_error(self, event):
+        self.await_rounds(event, may_fail=False)
+
+    def move(self, slots, target):
+        """Leaves it to the nodes to tell each other."""
+        self.shards.plan(slots, target)
+        self.shards.await_moves(target)
+        self.expect_no_error(f"the move of {slots} to {target.name}")
+
+    def fail_over(self, shard):
+        old = shard.primary
+        shard.fail_over()
+        self.shards.await_agreement()
+        self.await_rounds(f"the failover of {shard.name}", may_fail=True)
+        shard.rejoin(old)
+        self.shards.await_agreement()
+        self.await_rounds(f"the return of {old.name}", may_fail=True)
+        print(f"errors in the failover of {shard.name}:", {app.name: len(app.errors) for app in self.all})
+        for app in self.all:
+            app.errors.clear()
+
+
+def reads_served(node):
+    return int(node.call("INFO", "stats").partition("keyspace_hits:")[2].split()[0])
+
+
+def libraries_follow_moves_and_failovers(processes):
+    shards = Shards(processes, "--auto-rejoin", etcd=True)
+    a, b = shards.start("a", "b", nodes=3)
+    applications = Applications(shards, without="redis-py-4")  # it never updates the role of a node that it knows
+    applications.move("8192-16383", b)  # the libraries have not heard of a shard without slots
+    applications.move("1-8191", b)
+    applications.move("4096-12287", a)
+    eventually("reads at the followers", lambda: [sum(map(reads_served, shard.followers)) for shard in shards], all)
+    applications.fail_over(a)
+    applications.move("1-4095", a)
+    applications.move("1-16383", b)
+
+
+def libraries_follow_moves_with_tls_and_users(processes):
+    shards = Shards(processes, tls=True)
+    a, b = shards.start("a", "b")
+    applications = Applications(shards)
+    applications.move("8192-16383", b)
+    applications.move("1-8191", b)
+    applications.move("0-16382", a)
+
+
+def a_pipeline_is_served_up_to_its_first_redirect(processes):
+    """The libraries send the redirected commands again. A later command on the key must therefore not have run."""
+    def send_pipelines():
+        port, count = a.primary.resp, 0
+        with a.primary.connect() as at_a, b.primary.connect() as at_b:
+            while not stopping.wait(0.001):
+                client = (at_a if port == a.primary.resp else at_b).send(*["INCR k", "INCR k", "GET k"] * 4)
+                replies = [read_reply(client.file)[1] for _ in range(12)]
+                served = [int(reply) for reply in itertools.takewhile(lambda reply: not isinstance(reply, Refused), replies)]
+                assert served == [count + n for n in (1, 2, 2, 3, 4, 4, 5, 6, 6, 7, 8, 8)][:len(served)], replies
+                assert all(str(reply).startswith("MOVED ") for reply in replies[len(served):]), replies
+                if served:
+                    count, last_served[:] = served[-1], [port]
+                if len(served) < len(replies):
+                    port = int(str(replies[-1]).rpartition(":")[2])
+
+    shards, stopping, last_served = Shards(processes), threading.Event(), []
+    a, b = shards.start("a", "b")
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        sender = pool.submit(send_pipelines)
+        try:
+            for target in (b, a) * 5:
+                shards.plan(key_slot("k"), target)
+                await_("the client to follow", lambda target=target: last_served == [target.primary.resp] or sender.done() and sender.result())
+        finally:
+            stopping.set()
+    sender.result()
+
+
+def tools_follow_moves_and_failovers(processes):
+    def redis_cli(node, *commands):
+        output = run("redis-cli", "-c", "-p", node.resp, stdin="".join(f"{command}\n" for command in commands))
+        return [line for line in output.splitlines() if not line.startswith("-> Redirected")]
+
+    def count():
+        with shards.client() as client:
+            return sum(int(client.call("GET", key)) for shard in shards for key in shard.call("KEYS", "counter:*"))
+
+    shards = Shards(processes)
+    a, b = shards.add("a", nodes=3), shards.add("b")
+    shards.await_agreement()
+    assert redis_cli(a.followers[0], "SET foo 1", "INCR bar") == ["OK", "1"]
+    shards.move("8192-16383", b)
+    assert key_slot("bar") < 8192 <= key_slot("foo")
+    assert redis_cli(a.followers[0], "INCR foo", "INCR bar", "EVAL \"return redis.call('INCR', KEYS[1])\" 1 foo") == ["2", "2", "3"]
+    a.fail_over()
+    shards.await_agreement()
+    assert redis_cli(b.primary, "INCR bar", "INCR foo") == ["3", "4"]
+
+    program = f"{os.path.dirname(peer_path('valkey'))}/valkey-benchmark"
+    if not os.path.exists(program):
+        skip("Valkey is not installed; run ./dw setup full")
+        return
+    benchmark = processes.run("benchmark", program, "--cluster", "-h", HOST, "-p", b.primary.resp, "-c", 4, "-t", "incr", "-n", 10**9, "-q")
+    for slots, target in ("0-4095", b), ("12288-16383", a), ("0-4095", a):
+        shards.move(slots, target)
+        before = count()
+        eventually("more requests", count, lambda now, before=before: now > before + 100 or benchmark.poll() is not None)
+        assert benchmark.poll() is None
+
+
+if __name__ == "__main__":
+    play(libraries_follow_moves_and_failovers, libraries_follow_moves_with_tls_and_users, a_pipeline_is_served_up_to_its_first_redirect,
+         tools_follow_moves_and_failovers)
