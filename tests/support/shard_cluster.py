@@ -115,12 +115,12 @@ class Shards:
 
     With `users`, each cluster has the user root, which the tests and the shards log in as. With `tls`, all ports need TLS;
     this implies `users`. With `archive`, each shard archives to `archive_url(name)`. With `etcd`, shards of several nodes
-    fail over automatically.
+    fail over automatically. A frozen primary is replaced only after `lease`.
     """
 
-    def __init__(self, processes, *flags, users=False, tls=False, archive=False, etcd=False):
+    def __init__(self, processes, *flags, users=False, tls=False, archive=False, etcd=False, lease="60s"):
         self.processes, self.flags, self.users, self.archive, self.shards = processes, flags, users or tls, archive, []
-        self.etcd = Etcd(processes).start() if etcd else None
+        self.etcd, self.lease = Etcd(processes).start() if etcd else None, lease
         self.certs = f"{processes.dir}/certs" if tls else None
         self.login = ("USER", "root", "CREDENTIALS", "shards") if self.users else ()
         if tls:
@@ -135,7 +135,7 @@ class Shards:
     def cluster(self, name, *flags, nodes=1):
         """Starts an ordinary cluster that is ready to become a shard. One of several nodes is in sync mode, unless a flag says otherwise."""
         shard = Shard(name, [Node(self.processes, f"{name}{number}") for number in range(1, nodes + 1)], self.etcd if nodes > 1 else None)
-        flags = (*self.flags, *flags, *(shard.etcd.node_flags(name) if shard.etcd else ()))
+        flags = (*self.flags, *flags, *((*shard.etcd.coordinator(name), "--lease-ttl", self.lease) if shard.etcd else ()))
         if nodes > 1 and not any(str(flag).startswith("--mode") for flag in flags):
             flags += "--mode", "sync"
         if self.archive:
