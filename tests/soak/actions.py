@@ -9,9 +9,11 @@ from checks import (await_erasures, await_shop_writes, has_no_rights, keys_are_p
                     reports_no_new_gap, reports_wrong_clock, status_tells_the_truth)
 from clients import pause, resume
 from migration import Command, Load, start_redis, state
-from nodes import faked_clock
+from nodes import execute, faked_clock
+from processes import Processes
 from schedule import step
-from violations import DATA, need, verify
+from shard_faults import FAULTS, run_trial
+from violations import DATA, RECOVERY, WRITES, Violation, need, verify
 from workloads import Catalogue
 from world import BACKUPS_KEPT_HOURS, LINKED, PRIMARY, QUEUE, SHOP, WALLET
 
@@ -300,6 +302,19 @@ def migrate(world, region, rng):
     world.kill(loader, redis)
     world.stop(node)
     region.wipe(node)
+
+
+@step
+def shards(world, _region, rng):
+    """sharding.md. Slots move and are rebalanced while nodes crash and freeze. Shards cannot have links, so this is another deployment."""
+    with Processes("soak-shards") as processes:
+        try:
+            run_trial(processes, rng.getrandbits(32), rng.sample(FAULTS, len(FAULTS)), world.note)
+        except (AssertionError, SystemExit) as error:  # await_ exits if it has waited in vain
+            for process in processes.running:
+                process.kill()
+            execute("cp", "-a", "--sparse=always", processes.dir, f"{world.dir}/shards")
+            raise Violation(WRITES if isinstance(error, AssertionError) else RECOVERY, f"in shards/: {error}") from error
 
 
 @step
