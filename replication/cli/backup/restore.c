@@ -69,8 +69,7 @@ static void say_shard(const char *dir) {
   struct shard_part part;
   dw_engine *e = NULL;
   if (cli_open_read_only(dir, &e) == DW_OK && shard_part_of_engine(e, &part) == DW_OK && part.name[0])
-    printf("this is only shard %s, with %u of the %u slots; it serves no keys until you run `dabbawal shard confirm`\n",
-           part.name, part.slot_count, SLOT_COUNT);
+    printf("this is only shard %s, with %u of the %u slots\n", part.name, part.slot_count, SLOT_COUNT);
   (void)dw_close(e);
 }
 

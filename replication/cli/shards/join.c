@@ -293,6 +293,21 @@ static int join(struct candidate *c, struct deployment *d, const struct deployed
   return cli_result(c->call, shard_join(c->shard.primary, words.at, member->map));
 }
 
+/* Another cluster may have taken the name since this one has joined, and the others could then choose either. */
+static int check_no_rival(const struct candidate *c, struct deployment **d) {
+  struct shard_map *map = NULL;
+  int rc = shard_look_again(c->call, d);
+  if (rc == DW_OK) rc = cluster_read_map(c->shard.primary, &map);
+  const struct deployed_shard *known = deployment_find(*d, c->shard.entry.name);
+  const bool has_rival = map && known && !known->entry.is_removed &&
+                         !shard_history_equal(known->entry.history, map->shards[map->self].history);
+  free(map);
+  if (!has_rival) return cli_result(c->call, rc);
+  return cli_fail(c->call->name, EXIT_RUNTIME,
+                  "there is a shard %s already, at %s. To use another name, first run dabbawal shard leave %s --force",
+                  known->entry.name, known->entry.addresses, c->shard.primary);
+}
+
 /* The others do not know the new shard yet, so the look starts from both. */
 static int introduce(const struct candidate *c, struct deployment **d) {
   const char *const nodes[] = {c->shard.primary, c->call->word[0]};
@@ -322,7 +337,9 @@ int shard_add(struct cli_call *call, struct deployment **d) {
   if (code == EXIT_OK && !map) code = join(&c, *d, member);
   free(map);
   if (code || shard_flag.dry_run) return code ? code : shard_end_dry_run();
-  code = introduce(&c, d);
+  code = check_no_rival(&c, d);
+  if (code == EXIT_OK) code = introduce(&c, d);
+  if (code == EXIT_OK) code = check_no_rival(&c, d); /* a simultaneous command may have won */
   if (code == EXIT_OK)
     printf("Shard %s is ready. To give it slots, run: dabbawal shard rebalance %s\n", call->word[1], call->word[0]);
   return code;

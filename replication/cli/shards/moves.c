@@ -87,7 +87,8 @@ static int send_slots(const struct cli_call *c, const struct deployed_shard *to,
   char *list = slots_format(slots);
   const int rc = list ? shard_send(to->primary, WORDS(step, list, rate ? "RATE" : NULL, rate), NULL, 0) : DW_NO_MEMORY;
   free(list);
-  return rc ? cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s", to->entry.name, dw_last_error()) : EXIT_OK;
+  if (rc == DW_OK) return EXIT_OK;
+  return cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s; run this command again", to->entry.name, dw_last_error());
 }
 
 static int cancel_slots(const struct cli_call *c, const struct deployed_shard *s, const struct slot_set *slots) {

@@ -112,7 +112,9 @@ static void print_shard(const cJSON *all, const cJSON *s) {
   const cJSON *other;
   printf("%s: %s, %s\n", field_text(s, "name"), field_text(s, "state"), describe_field(s, "slots").text);
   printf("  primary %s; nodes %s\n", json_get_text(s, "primary", "unknown"), json_get_text(s, "addresses", ""));
-  if (field_is(s, "state", "unreachable")) printf("  %s\n", field_text(s, "error"));
+  if (field_is(s, "state", "unreachable"))
+    printf("  %s\n  if it runs at other addresses, name one of them to dabbawal shard confirm\n",
+           field_text(s, "error"));
   if (field_is(s, "state", "unconfirmed"))
     printf("  it was restored, copied, promoted by force or replaced; see dabbawal shard confirm %s --dry-run\n",
            field_text(s, "primary"));

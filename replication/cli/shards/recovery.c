@@ -29,7 +29,9 @@ static bool find_old_primary(const struct deployed_shard *s, char primary[ADDRES
 
 static int check_confirmation(const struct cli_call *c, const struct deployment *d) {
   char old[ADDRESS_BYTES];
+  bool gains_slots = false;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count + d->removed; s++) {
+    gains_slots |= needs_confirmation(s);
     if (s->is_named && !s->map) return cli_fail(c->name, EXIT_RUNTIME, "%s", s->error.text);
     if (s->is_named && s->entry.is_removed)
       return cli_fail(c->name, EXIT_RUNTIME,
@@ -46,7 +48,7 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
                     "shard %s knows no other shard, but its data may be older than they are. Also name a node of a "
                     "running shard, or give --alone if there is none",
                     d->shards[0].entry.name);
-  if (shard_flag.force || deployment_check_reachable(d) == DW_OK) return EXIT_OK;
+  if (!gains_slots || shard_flag.force || deployment_check_reachable(d) == DW_OK) return EXIT_OK;
   return cli_fail(c->name, EXIT_RUNTIME,
                   "%s. It may own slots that the restored data also has. Start it, or name its restored cluster too; "
                   "--force goes on without it",
@@ -87,6 +89,18 @@ static int confirm(const struct cli_call *c, struct deployment *d, struct deploy
   return code ? code : shard_tell_others(c, d, s);
 }
 
+/* The other shards poll only the addresses that they know, so they cannot find a shard that has left all of those. The
+ * shard itself lists its new addresses only after a few seconds, and never lists a wildcard. */
+static int announce(const struct cli_call *c, struct deployment *d, struct deployed_shard *s) {
+  char addresses[DW_LINK_REMOTES_BYTES], found[ADDRESS_BYTES];
+  int rc = DW_OK;
+  if (cluster_find_primary(s->entry.addresses, &s->entry.history, found)) {
+    rc = shard_read_addresses(s->primary, addresses);
+    if (rc == DW_OK) rc = shard_send(s->primary, WORDS("REPLACE", addresses), NULL, 0);
+  }
+  return rc ? cli_result(c, rc) : shard_tell_others(c, d, s);
+}
+
 static void print_outcome(const struct cli_call *c, const struct deployment *d) {
   struct slot_set slots;
   for (size_t i = 0; i < d->count; i++) {
@@ -96,6 +110,7 @@ static void print_outcome(const struct cli_call *c, const struct deployment *d) 
       printf("Shard %s is confirmed, and serves %s.\n", s->entry.name, slots_describe(&slots).text);
     if (s->map && !s->is_confirmed)
       printf("Shard %s still needs: dabbawal shard confirm %s\n", s->entry.name, s->primary);
+    if (!s->map) cli_wrong(c->name, "warning: %s", s->error.text);
   }
   if (slots_without_owner(d, &slots))
     printf("No shard serves %s. Restore a later backup, or see dabbawal shard claim %s NAME --dry-run.\n",
@@ -111,8 +126,10 @@ int shard_confirm(struct cli_call *c) {
     if (needs_confirmation(&d->shards[i])) code = replace(c, d, &d->shards[i]);
   if (code == EXIT_OK && !shard_flag.dry_run) {
     code = look_at_named(c, &d);
-    for (size_t i = 0; code == EXIT_OK && i < d->count; i++)
-      if (needs_confirmation(&d->shards[i])) code = confirm(c, d, &d->shards[i]);
+    for (size_t i = 0; code == EXIT_OK && i < d->count; i++) {
+      struct deployed_shard *s = &d->shards[i];
+      if (s->is_named && s->map) code = s->is_confirmed ? announce(c, d, s) : confirm(c, d, s);
+    }
     if (code == EXIT_OK) code = look_at_named(c, &d);
     if (code == EXIT_OK) print_outcome(c, d);
   }
@@ -161,6 +178,33 @@ static void print_claim(const struct deployed_shard *to, const struct slot_set *
   if (slot_set_count(&empty)) printf("Give %s to %s, without any keys.\n", slots_describe(&empty).text, to->entry.name);
 }
 
+/* A move of slots that no shard will hand over can never end, and would prevent a claim. Returns a DW_ code. */
+static int cancel_moves_of(const struct deployed_shard *target, const struct slot_set *ownerless) {
+  struct slot_set planned;
+  slots_planned(target->map, &planned);
+  for (size_t i = 0; i < sizeof planned.bits; i++) planned.bits[i] &= ownerless->bits[i];
+  if (!slot_set_count(&planned)) return DW_OK;
+  printf("Cancel the move of %s to %s.\n", slots_describe(&planned).text, target->entry.name);
+  if (shard_flag.dry_run) return DW_OK;
+  char *list = slots_format(&planned);
+  const int rc = list ? shard_send(target->primary, WORDS("CANCEL", list), NULL, 0) : DW_NO_MEMORY;
+  free(list);
+  return rc;
+}
+
+/* A restore brings back the plans of its time. The claim is decided on the maps, so this reads them again. */
+static int cancel_stale_moves(const struct cli_call *c, struct deployment *d, const struct slot_set *claimed) {
+  struct slot_set slots;
+  slots_without_owner(d, &slots);
+  for (size_t i = 0; i < sizeof slots.bits; i++) slots.bits[i] &= claimed->bits[i];
+  for (struct deployed_shard *s = d->shards; s < d->shards + d->count; s++) {
+    if (!s->map || !slots_planned(s->map, NULL)) continue;
+    const int code = cli_result(c, cancel_moves_of(s, &slots));
+    if (code || shard_read_map_again(c, s)) return EXIT_RUNTIME;
+  }
+  return EXIT_OK;
+}
+
 int shard_claim(struct cli_call *c, struct deployment **deployment) {
   struct deployment *d = *deployment;
   struct deployed_shard *to;
@@ -182,6 +226,7 @@ int shard_claim(struct cli_call *c, struct deployment **deployment) {
     puts("There is no slot to claim.");
     return EXIT_OK;
   }
+  if ((code = cancel_stale_moves(c, d, &slots))) return code;
   print_claim(to, &slots);
   if (shard_flag.dry_run) return shard_end_dry_run();
   char *list = slots_format(&slots);
@@ -214,18 +259,6 @@ static int send_removed_entry(const struct deployed_shard *to, const struct depl
   return rc;
 }
 
-/* Moves from the lost shard can never end, and would prevent a claim. */
-static int cancel_moves_from(const struct deployed_shard *target, const struct slot_set *lost) {
-  struct slot_set planned;
-  slots_planned(target->map, &planned);
-  for (size_t i = 0; i < sizeof planned.bits; i++) planned.bits[i] &= lost->bits[i];
-  if (!slot_set_count(&planned)) return DW_OK;
-  char *list = slots_format(&planned);
-  const int rc = list ? shard_send(target->primary, WORDS("CANCEL", list), NULL, 0) : DW_NO_MEMORY;
-  free(list);
-  return rc;
-}
-
 int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_shard *lost) {
   struct slot_set slots = {0};
   size_t reachable = 0;
@@ -239,7 +272,7 @@ int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_s
   printf("Remove shard %s, and give up the keys of its %s.\n", lost->entry.name, slots_describe(&slots).text);
   int code = EXIT_OK;
   for (const struct deployed_shard *s = d->shards; !shard_flag.dry_run && s < d->shards + d->count; s++)
-    if (s->map && (send_removed_entry(s, lost) || cancel_moves_from(s, &slots)))
+    if (s->map && (send_removed_entry(s, lost) || cancel_moves_of(s, &slots)))
       code = cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s; run this command again", s->entry.name, dw_last_error());
   if (code == EXIT_OK && !shard_flag.dry_run && slot_set_count(&slots))
     printf("To serve these slots again, run: dabbawal shard claim %s NAME\n", c->word[0]);

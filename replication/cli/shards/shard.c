@@ -142,7 +142,8 @@ cli_table cli_shard = {
    "After a restore, a start from a copy or a forced promotion, a shard serves no slot until you confirm it. The command "
    "gives the shard's name to NODE's cluster, tells the other shards, and keeps the slots that have not moved since. It "
    "refuses while another primary runs under that name. Name a node of each restored shard; its addresses may be "
-   "new. You can also name running shards that the restored ones do not know. See docs/guides/shard-recovery.md.",
+   "new. You can also name running shards that the restored ones do not know, or whose addresses have all changed. "
+   "See docs/guides/shard-recovery.md.",
    FLAGS(SWITCH("--alone", shard_flag.alone, "state that the deployment has no other shard"),
          SWITCH("--replace-running", shard_flag.replace_running,
                 "make a cluster that still runs under that name stop serving; its later writes are lost"),

@@ -47,6 +47,10 @@ static int send_request(const char *address, const char *const *words, size_t be
   resp_client_close(client);
   if (rc && dw_error_reason() == REASON_UNKNOWN_COMMAND)
     return dw_fail(rc, "%s runs a release without sharding; upgrade it", address);
+  if (rc && dw_error()->in_doubt) {
+    const struct dw_message why = dw_error_keep();
+    return dw_fail(rc, "%s. If voters of that shard are down, start or remove them", why.text);
+  }
   return rc;
 }
 
@@ -66,12 +70,18 @@ int shard_send_with_maps(const struct deployment *d, const struct deployed_shard
   return shard_send(to->primary, words, maps, count);
 }
 
-int shard_tell_others(const struct cli_call *c, struct deployment *d, struct deployed_shard *from) {
+int shard_read_map_again(const struct cli_call *c, struct deployed_shard *s) {
   struct shard_map *map;
-  if (cluster_read_map(from->primary, &map)) return cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
-  if (!map) return cli_fail(c->name, EXIT_RUNTIME, "%s is no longer a shard", from->primary);
-  free(from->map);
-  from->map = map;
+  if (cluster_read_map(s->primary, &map)) return cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
+  if (!map) return cli_fail(c->name, EXIT_RUNTIME, "%s is no longer a shard", s->primary);
+  free(s->map);
+  s->map = map;
+  return EXIT_OK;
+}
+
+int shard_tell_others(const struct cli_call *c, struct deployment *d, struct deployed_shard *from) {
+  if (shard_read_map_again(c, from)) return EXIT_RUNTIME;
+  const struct shard_map *map = from->map;
   int code = EXIT_OK;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
     if (s != from && s->map && shard_send(s->primary, WORDS("LEARN"), (const struct shard_map *[]){map}, 1))

@@ -185,6 +185,65 @@ def all_shards_are_restored_at_new_addresses(processes):
     assert (new_a.call("GET", LOW), new_b.call("GET", HIGH)) == ("a", "b")
 
 
+def shards_get_new_addresses(processes):
+    shards = Shards(processes)
+    a, b, c = shards.start("a", "b", "c")
+    shard("move", a, "b", "8192-16383")
+    b.call("SET", HIGH, "v")
+    for moved in b, c:
+        old, new = moved.primary, Node(processes, f"new-{moved.name}")
+        old.kill()
+        new.dir = old.dir
+        moved.nodes = [new.start()]
+    says(shard("status", a), "dabbawal shard confirm")
+    says(shard("confirm", b), "cannot reach shard c")
+    assert by_name(a, "primary") == {"a": a.addresses, "b": b.addresses, "c": None}
+    shard("confirm", c, "--dry-run")
+    assert by_name(a, "state")["c"] == "unreachable"
+    shard("confirm", c)
+    shards.await_agreement()
+    with shards.client() as client:
+        assert client.call("GET", HIGH) == "v"
+
+
+def a_restored_plan_does_not_prevent_a_claim(processes):
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    a.call("MSET", *(word for n in range(100) for word in (f"{HIGH}{n}", "x" * 1000)))
+    shard("move", a, "b", "8192-16383", "--rate", "1k", "--no-wait")
+    during_the_move = b.primary.await_archived()
+    shard("move", a, "b", "8192-16383", "--rate", "0")
+    b.primary.kill()
+    new = restore(shards, b, "new", "--to-lsn", during_the_move)
+    says(shard("confirm", new), "No shard serves 8192 slots")
+    a.await_status("the cleanup", lambda status: not status["garbage_slots"])
+    new.await_status("the end of the restored attempt", lambda status: not status["importing_slots"])
+    says(shard("claim", a, "a"), "Cancel the move of 8192 slots (8192-16383) to b")
+    assert by_name(a, "slot_count") == {"a": 16384, "b": 0} and not by_name(a, "planned_slots")["b"]
+
+
+def an_interrupted_add_cannot_take_a_used_name(processes):
+    shards = Shards(processes)
+    (a,) = shards.start("a")
+    first, second = shards.cluster("first"), shards.cluster("second")
+    for one in first, second:  # the first step of `shard add`
+        one.call("DW.SHARD", "JOIN", "b", one.addresses, a.map())
+    b, rival = sorted((first, second), key=lambda one: one.primary.status()["cluster_id"])  # the higher id wins a tie
+    shard("add", a, "b", b, "--timeout", "1m")
+    shard("move", a, "b", "8192-16383")
+    b.call("SET", HIGH, "v")
+    says(shard("add", a, "b", rival, code=1), f"a shard b already, at {b.addresses}", f"shard leave {rival.addresses} --force")
+    assert by_name(a, "primary")["b"] == b.addresses and b.call("GET", HIGH) == "v"
+
+
+def a_change_names_the_remedy_for_a_missing_voter(processes):
+    shards = Shards(processes)
+    (a,) = shards.start("a")
+    b = shards.add("b", "--mode", "async", nodes=2)
+    b.followers[0].kill()
+    says(shard("move", a, "b", "0-99", code=1), "start or remove them", "run this command again")
+
+
 def a_forced_promotion_needs_a_confirmation(processes):
     shards = Shards(processes)
     (a,) = shards.start("a", nodes=3)
@@ -227,4 +286,6 @@ def a_lost_shard_is_removed_by_force(processes):
 
 
 play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach_all_shards, a_restored_shard_replaces_the_running_one,
-     all_shards_are_restored_at_new_addresses, a_forced_promotion_needs_a_confirmation, a_lost_shard_is_removed_by_force)
+     all_shards_are_restored_at_new_addresses, a_forced_promotion_needs_a_confirmation, a_lost_shard_is_removed_by_force,
+     shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
+     a_change_names_the_remedy_for_a_missing_voter)
