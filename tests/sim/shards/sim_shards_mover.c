@@ -115,20 +115,21 @@ static void disconnect(struct mover *m) {
   m->connection = NULL;
 }
 
-static int connect_to_source(struct mover *m) {
+static void connect_to_source(struct mover *m) {
   struct primary *source = primary_reach(source_of(m));
   disconnect(m);
-  if (!source) return dw_fail(DW_IO, "the source is unreachable");
+  if (!source) return;
   struct connection *c = m->connection = malloc(sizeof *c);
   *c = (struct connection){source, m->p->shard, .users = 2, NEVER, NEVER, NEVER, .tag = engine_value_tag(m->e)};
   job_start(m->w, source, serve_connection, c);
-  return shard_map_encode(m->p->map, &c->target_map);
+  BANK_MUST(m->p->shard->bank, shard_map_encode(m->p->map, &c->target_map));
 }
 
-static int send_request(struct mover *m, enum move_action action) {
-  int rc = m->machine.has_export ? DW_OK : connect_to_source(m);
-  if (rc || !m->connection) return rc ? rc : dw_fail(DW_IO, "the connection has ended");
+/* Returns NULL if there is no connection. */
+static struct connection *send_request(struct mover *m, enum move_action action) {
+  if (!m->machine.has_export) connect_to_source(m);
   struct connection *c = m->connection;
+  if (!c) return NULL;
   c->action = action;
   c->slots = m->machine.slots;
   c->attempt = m->machine.attempt;
@@ -136,7 +137,7 @@ static int send_request(struct mover *m, enum move_action action) {
   if (action == MOVE_OPEN || action == MOVE_RELEASE) BANK_MUST(m->p->shard->bank, move_terms_describe(m->e, &c->terms));
   c->request_at = arrival(m->w);
   c->reply_at = NEVER;
-  return DW_OK;
+  return c;
 }
 
 /* A request that needs no export may be repeated on another connection. A connection may also be reset while its
@@ -145,9 +146,8 @@ static int ask(struct mover *m, enum move_action action) {
   struct bank_world *base = &m->w->base;
   const bool repeats = !m->machine.has_export && base->faulty && rng_ppm(&base->r_network, base->network_ppm);
   if (repeats) (void)send_request(m, action);
-  const int rc = send_request(m, action);
-  if (rc) return rc;
-  struct connection *c = m->connection;
+  struct connection *c = send_request(m, action);
+  if (!c) return dw_fail(DW_IO, "the source is unreachable");
   const bool is_reset = base->faulty && rng_ppm(&base->r_network, base->network_ppm * (action == MOVE_RELEASE ? 5 : 1));
   if (is_reset) c->request_at = base->now + rng_skewed(&base->r_network, MS, 3 * SEC);
   for (const uint64_t deadline = is_reset ? 0 : base->now + ANSWER_NS; c->reply_at > base->now;) {
