@@ -30,7 +30,7 @@ static void seed_batch(void) {
   translator_free(&t);
 }
 
-static void seed_maps(const char *name, const struct shard_map *const maps[2], enum shard_step_kind kind) {
+static void seed_maps(const char *name, const struct shard_map *const maps[2], const struct shard_step *step) {
   struct buf bytes = {0};
   CHECK(buf_append(&bytes, "\2", 1) == DW_OK);
   for (unsigned i = 0; i < 2; i++) {
@@ -38,7 +38,7 @@ static void seed_maps(const char *name, const struct shard_map *const maps[2], e
     CHECK(buf_append(&bytes, "", 1) == DW_OK && shard_map_encode(maps[i], &bytes) == DW_OK);
     bytes.data[start] = (uint8_t)(bytes.len - start - 1);
   }
-  CHECK(buf_append(&bytes, (const uint8_t[]){(uint8_t)kind, 0, 1}, 3) == DW_OK);
+  CHECK(buf_append(&bytes, (const uint8_t[]){(uint8_t)step->kind, (uint8_t)(step->name[0] - 'a'), 1}, 3) == DW_OK);
   seed("shard", name, &bytes);
   buf_free(&bytes);
 }
@@ -55,7 +55,7 @@ static void seed_steps(void) {
                                     "h:1",       .slots = &(struct slot_set){{1}},
                                     pair + 1,    i > 0,
                                     .attempt = 7};
-    seed_maps((const char[]){'s', (char)('0' + i), 0}, pair, kinds[i]);
+    seed_maps((const char[]){'s', (char)('0' + i), 0}, pair, &step);
     CHECK(shard_map_step(&maps[on_b], &step, (struct shard_history){.cluster_id.b = {on_b}}, 7) == DW_OK);
     maps[on_b].is_confirmed = true;
   }

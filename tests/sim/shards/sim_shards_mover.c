@@ -140,6 +140,18 @@ static struct connection *send_request(struct mover *m, enum move_action action)
   return c;
 }
 
+static int take_reply(struct mover *m, const struct connection *c) {
+  const enum move_action action = c->action;
+  struct move_batch batch;
+  if (action == MOVE_OPEN) m->machine.slots = c->slots;
+  if (action == MOVE_RELEASE || action == MOVE_ASK) return shard_map_decode(c->reply.data, c->reply.len, &m->answer);
+  if (action != MOVE_FETCH) return DW_OK;
+  BANK_MUST(m->p->shard->bank, move_batch_decode(buf_slice(&c->reply), &batch));
+  BANK_MUST(m->p->shard->bank, import_load(&m->import, &batch));
+  m->machine.stage = batch.stage;
+  return DW_OK;
+}
+
 /* A request that needs no export may be repeated on another connection. A connection may also be reset while its
  * request is on the way, so that later requests overtake that one. */
 static int ask(struct mover *m, enum move_action action) {
@@ -155,19 +167,7 @@ static int ask(struct mover *m, enum move_action action) {
     disconnect(m);
     return dw_fail_in_doubt(dw_fail(DW_IO, "the source has not answered"), 0);
   }
-  return dw_fail_again(c->rc, &c->error);
-}
-
-static int take_reply(struct mover *m, enum move_action action) {
-  const struct connection *c = m->connection;
-  struct move_batch batch;
-  if (action == MOVE_OPEN) m->machine.slots = c->slots;
-  if (action == MOVE_RELEASE || action == MOVE_ASK) return shard_map_decode(c->reply.data, c->reply.len, &m->answer);
-  if (action != MOVE_FETCH) return DW_OK;
-  BANK_MUST(m->p->shard->bank, move_batch_decode(buf_slice(&c->reply), &batch));
-  BANK_MUST(m->p->shard->bank, import_load(&m->import, &batch));
-  m->machine.stage = batch.stage;
-  return DW_OK;
+  return c->rc ? dw_fail_again(c->rc, &c->error) : take_reply(m, c);
 }
 
 static int commit(const struct mover *m, const dw_batch *batch, write_decide_fn decide, void *arg) {
@@ -212,10 +212,8 @@ static int carry_out(struct mover *m, enum move_action action) {
   case MOVE_SECURE: return shard_await_safety(m->e);
   case MOVE_STEP: return take_step(m);
   case MOVE_CLEAN: return clean(m);
-  default: break;
+  default: return ask(m, action);
   }
-  const int rc = ask(m, action);
-  return rc ? rc : take_reply(m, action);
 }
 
 static bool act(struct mover *m) {
