@@ -335,6 +335,12 @@ static int check_tracked(struct write_view *v, const dw_point *p) {
                  (unsigned long long)recent_writes_floor(v->e->conditional_writes->logged) + 1);
 }
 
+/* This log lacks the writes that another cluster has made while it served the key. */
+static bool was_served_since(struct write_view *v, uint8_t ns, struct slice key, dw_lsn lsn) {
+  if (write_view_check_guard(v, ns, key)) return false;
+  return v->skips_guard || key_guard_check_read(v->e, ns, key, (struct read_position){.lsn = lsn}) == DW_OK;
+}
+
 static int unchanged(struct write_view *v, uint8_t ns, const void *key, size_t klen, const dw_point *p, bool missing) {
   struct read_key k;
   int rc = read_key(&k, ns, key, klen);
@@ -343,7 +349,7 @@ static int unchanged(struct write_view *v, uint8_t ns, const void *key, size_t k
                                                                      klen + 1, missing ? p->lsn : UINT64_MAX);
   const dw_lsn lsn = c ? c->lsn : 0;
   read_key_free(&k);
-  if (v->e->key_guard && write_view_check_guard(v, ns, (struct slice){key, klen})) return DW_CONFLICT;
+  if (v->e->key_guard && !was_served_since(v, ns, (struct slice){key, klen}, p->lsn)) return DW_CONFLICT;
   if ((rc = lock_read(v, 0, ns, key, klen)) || v->protection.is_running) return rc;
   rc = check_tracked(v, p);
   return rc ? rc : lsn > p->lsn ? changed(v, lsn) : DW_OK;

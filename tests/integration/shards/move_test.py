@@ -101,6 +101,20 @@ def keys_expire_at_the_target(processes):
     await_("the field's removal", lambda: b.call("HLEN", "{t}h") == 1)
 
 
+def a_watch_ends_when_its_slot_leaves_and_returns(processes):
+    shards = Shards(processes)
+    a, b = shards.start("a", "b")
+    with a.primary.connect() as moved, a.primary.connect() as unmoved:
+        watches = (moved, "{t}missing"), (unmoved, key_in(0))
+        for client, key in watches:
+            client.call("WATCH", key)
+        shards.move(SLOT, b)
+        b.primary.pipeline("SET {t}missing v", "DEL {t}missing")
+        shards.move(SLOT, a)
+        assert [client.pipeline("MULTI", f"INCR {key}", "EXEC")[-1] for client, key in watches] == [None, [1]]
+        assert moved.pipeline("WATCH {t}missing", "MULTI", "INCR {t}missing", "EXEC")[-1] == [1]
+
+
 def tokens_and_reservations_move_with_their_keys(processes):
     shards = Shards(processes)
     a, b = shards.start("a", "b")
@@ -236,6 +250,7 @@ def a_write_that_meets_the_freeze_is_redirected(processes):
 
 
 play(all_types_arrive_exactly_under_load, keys_expire_at_the_target, tokens_and_reservations_move_with_their_keys,
+     a_watch_ends_when_its_slot_leaves_and_returns,
      a_flush_touches_only_the_keys_of_its_shard, a_cancelled_move_leaves_nothing_behind, a_move_survives_the_failover_of_each_side,
      the_source_keeps_its_copy_until_the_target_has_archived, a_release_needs_an_unbroken_freeze, a_write_that_meets_the_freeze_is_redirected,
      a_copy_redirects_but_keeps_its_keys)
