@@ -240,7 +240,7 @@ static bool is_active_primary(dw_engine *e) {
   if (!primary || s->epoch == epoch) return primary;
   s->epoch = epoch;
   sweep_orphans_reset(&s->orphans);
-  if (s->eviction) s->eviction->known = false, s->eviction->phase = EVICTION_IDLE;
+  sweep_forget_size(e);
   pthread_mutex_lock(&s->mu);
   s->unknown |= engine_format(e) >= BATCH_NEWER_BLOCK;
   pthread_mutex_unlock(&s->mu);

@@ -30,6 +30,11 @@ int sweep_evict_open(dw_engine *e) {
   return DW_OK;
 }
 
+void sweep_forget_size(dw_engine *e) {
+  struct eviction *l = e->sweep->eviction;
+  if (l) l->known = false, l->phase = EVICTION_IDLE;
+}
+
 static uint64_t hash_of(const struct sweep_record *r) {
   return hash64(r->key, r->klen) + r->ns;
 }
@@ -82,8 +87,7 @@ int sweep_evict_step(dw_engine *e, struct store *store) {
   }
   for (; ns_is_database(w->ns); w->ns = w->ns == NS_USER ? NS_DATABASE_1 : (uint8_t)(w->ns + 1)) {
     const int rc = sweep_walk(s, store, w, range, should_evict, e);
-    if (rc)
-      s->eviction->known = false, s->eviction->phase = EVICTION_IDLE; /* start over, so that nothing counts twice */
+    if (rc) sweep_forget_size(e); /* start over, so that nothing counts twice */
     if (rc || w->from.len) return rc;
   }
   w->ns = NS_USER;

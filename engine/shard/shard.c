@@ -70,18 +70,22 @@ static enum slot_role role_of(const struct shard_map *m, const struct slot *s) {
   return s->owner == m->self ? ROLE_LOST : ROLE_ELSEWHERE;
 }
 
-/* Returns true if the shard has lost a slot. */
-static bool install_slots(struct live_slot *live, const struct shard_map *m) {
-  bool has_lost = false;
+struct slot_changes {
+  bool has_lost, has_gained;
+};
+
+static struct slot_changes install_slots(struct live_slot *live, const struct shard_map *m) {
+  struct slot_changes changes = {0};
   for (const struct slot *s = m->slots; s < m->slots + SLOT_COUNT; s++, live++) {
     const enum slot_role role = role_of(m, s);
-    has_lost |= live->role == ROLE_OWNER && role != ROLE_OWNER;
+    changes.has_lost |= live->role == ROLE_OWNER && role != ROLE_OWNER;
+    changes.has_gained |= live->role != ROLE_OWNER && role == ROLE_OWNER;
     if (live->since != s->since) live->since = s->since;
     if (s->until && live->until != s->until) live->until = s->until;
     if (live->role != role) live->role = (uint8_t)role;
     if (live->until != s->until) live->until = s->until;
   }
-  return has_lost;
+  return changes;
 }
 
 static void install(dw_engine *e, const void *decoded) {
@@ -93,14 +97,17 @@ static void install(dw_engine *e, const void *decoded) {
   s->map = m;
   if (m) {
     const uint64_t gap = m->is_confirmed ? m->shards[m->self].history.gap_epoch : UINT64_MAX;
-    const bool loses_all = !s->in_use || (gap == UINT64_MAX && s->confirmed_gap != gap);
+    const bool has_other_gap = s->confirmed_gap != gap;
+    const bool loses_all = !s->in_use || (gap == UINT64_MAX && has_other_gap);
     if (gap == UINT64_MAX) s->confirmed_gap = gap;
-    const bool has_lost = install_slots(s->slots, m);
+    const struct slot_changes changes = install_slots(s->slots, m);
     s->confirmed_gap = gap;
     s->in_use = true;
-    s->releases += has_lost || loses_all;
+    s->releases += changes.has_lost || loses_all;
+    if (changes.has_lost || changes.has_gained || has_other_gap) s->has_other_slots = true;
   }
   s->in_use = m != NULL;
+  if (!m) s->has_other_slots = true;
   s->import_phase = m ? m->import.phase : IMPORT_NONE;
   s->import_attempt = m && m->import.phase ? m->import.attempt : 0;
   key_guard_set(e, m ? &shard_guard : NULL);
@@ -157,7 +164,14 @@ static uint64_t thaw_due_ns(dw_engine *e) {
 /* ---- the other hooks --------------------------------------------------------------------------------- */
 
 static bool is_foreign(dw_engine *e, const void *key, size_t klen) {
-  return shard_in_use(e) && shard_slot_service(e, key_slot(key, klen)) != SLOT_SERVED;
+  return shard_in_use(e) && (shard_of(e)->slots[key_slot(key, klen)].role != ROLE_OWNER || !shard_is_confirmed(e));
+}
+
+/* Foreign keys do not count towards the size limit, so the size changes with the slots, although nothing is put. */
+static uint64_t follow_slots(dw_engine *e, uint64_t epoch) {
+  (void)epoch;
+  if (atomic_exchange(&shard_of(e)->has_other_slots, false)) sweep_forget_size(e);
+  return UINT64_MAX;
 }
 
 static bool holds_expiry(dw_engine *e, const struct sweep_record *r, uint64_t now_ms) {
@@ -186,6 +200,7 @@ const struct engine_module shard_module = {.state_bytes = sizeof(struct shard),
                                            .destroy = destroy,
                                            .maintain = thaw_if_due,
                                            .maintain_due_ns = thaw_due_ns,
+                                           .sweep = follow_slots,
                                            .pins_key = is_foreign,
                                            .holds_expiry = holds_expiry,
                                            .unfinished_from = unfinished_from};

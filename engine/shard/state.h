@@ -39,6 +39,7 @@ struct shard {
   struct live_slot *_Atomic slots; /* SLOT_COUNT of them; allocated before the first map is installed */
   _Atomic uint64_t confirmed_gap;  /* the gap_epoch with which this cluster is confirmed; UINT64_MAX: none */
   _Atomic uint64_t changes, releases;
+  atomic_bool has_other_slots; /* the served slots have changed since the sweep has last cleared this */
   _Atomic dw_lsn import_attempt; /* 0 without an import */
   _Atomic uint8_t import_phase;
 

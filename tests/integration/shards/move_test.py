@@ -101,6 +101,14 @@ def keys_expire_at_the_target(processes):
     await_("the field's removal", lambda: b.call("HLEN", "{t}h") == 1)
 
 
+def keys_that_have_arrived_count_towards_the_size_limit(processes):
+    shards = Shards(processes)
+    a, b = shards.add("a"), shards.add("b", "--max-bytes", "256KiB")
+    fill(a.primary, 1000, "x" * 1000)
+    shards.move(SLOT, b, rate=2000000)
+    eventually("the eviction", lambda: len(b.call("KEYS", "*")), lambda count: 200 < count < 262)
+
+
 def a_watch_ends_when_its_slot_leaves_and_returns(processes):
     shards = Shards(processes)
     a, b = shards.start("a", "b")
@@ -250,7 +258,7 @@ def a_write_that_meets_the_freeze_is_redirected(processes):
 
 
 play(all_types_arrive_exactly_under_load, keys_expire_at_the_target, tokens_and_reservations_move_with_their_keys,
-     a_watch_ends_when_its_slot_leaves_and_returns,
+     keys_that_have_arrived_count_towards_the_size_limit, a_watch_ends_when_its_slot_leaves_and_returns,
      a_flush_touches_only_the_keys_of_its_shard, a_cancelled_move_leaves_nothing_behind, a_move_survives_the_failover_of_each_side,
      the_source_keeps_its_copy_until_the_target_has_archived, a_release_needs_an_unbroken_freeze, a_write_that_meets_the_freeze_is_redirected,
      a_copy_redirects_but_keeps_its_keys)
