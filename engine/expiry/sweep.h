@@ -27,7 +27,8 @@ WITHOUT_MU void
 sweep_run(void *engine); /* the background job: runs one step if it is due. Call it without the engine's mutex */
 WITHOUT_MU void sweep_wake(dw_engine *); /* wakes that job. Call it without the engine's mutex */
 void sweep_status(dw_engine *, dw_status *);
-void sweep_forget_size(dw_engine *); /* makes it measure again. Only the job and the modules' `sweep` hooks may call it */
+void sweep_forget_size(
+    dw_engine *); /* makes it measure again. Only the job and the modules' `sweep` hooks may call it */
 
 /* Reports that a key, given with its namespace, was read. Does nothing without a size limit. Any thread may call it. */
 void sweep_read(dw_engine *, const uint8_t *key, size_t klen);

@@ -53,8 +53,10 @@ static bool may_serve(dw_engine *e) {
 static bool shows_slot(dw_engine *e, uint16_t slot, struct read_position at) {
   const struct live_slot *s = live_slot(e, slot);
   const enum slot_role role = s->role;
-  if (role == ROLE_OWNER || role == ROLE_OUTDATED) return s->since <= at.lsn;
-  return at.is_exact && s->since <= at.lsn && at.lsn < s->until;
+  if (s->since <= at.lsn) return role == ROLE_OWNER || role == ROLE_OUTDATED || (at.is_exact && at.lsn < s->until);
+  for (const struct slot_period *p = at.is_exact ? s->earlier : NULL; p; p = p->earlier)
+    if (p->since <= at.lsn && at.lsn < p->until) return true;
+  return false;
 }
 
 static bool shows(dw_engine *e, struct slice key, struct read_position at) {

@@ -52,12 +52,35 @@ void shard_unlisten(dw_engine *e, struct shard_listener *l) {
 /* ---- the system record ------------------------------------------------------------------------------- */
 
 /* `is_confirmed` says here only that the entry names this cluster id. The gap can change at any time. */
+/* Readers take no lock, so the blocks stay until the engine closes. A returning range of slots usually takes one
+ * period. */
+#define BLOCK_PERIODS ((size_t)2 * SLOT_COUNT)
+struct period_block {
+  struct period_block *older;
+  size_t used;
+  struct slot_period periods[BLOCK_PERIODS];
+};
+
+/* Installing a map must not fail, and may end a period of every slot. */
+static bool reserve_periods(struct shard *s) {
+  pthread_mutex_lock(&s->mu);
+  const bool has_room = s->periods && BLOCK_PERIODS - s->periods->used >= SLOT_COUNT;
+  struct period_block *b = has_room ? NULL : malloc(sizeof *b);
+  if (b) {
+    b->older = s->periods;
+    b->used = 0;
+    s->periods = b;
+  }
+  pthread_mutex_unlock(&s->mu);
+  return has_room || b;
+}
+
 static int decode(const struct record_search *search, const char *value, size_t n, void **decoded) {
   struct shard *s = shard_of(search->engine);
   struct live_slot *slots = s->slots ? NULL : calloc(SLOT_COUNT, sizeof *slots), *none = NULL;
   if (slots && !atomic_compare_exchange_strong(&s->slots, &none, slots)) free(slots);
   struct shard_map *m = *decoded = shard_map_create();
-  if (!m || !s->slots) return dw_fail_nomem(sizeof *m);
+  if (!m || !s->slots || !reserve_periods(s)) return dw_fail_nomem(sizeof *m);
   const int rc = shard_map_decode(value, n, m);
   m->is_confirmed =
       shard_map_names(m, (struct shard_history){search->cluster_id, m->shards[m->self].history.gap_epoch});
@@ -70,16 +93,30 @@ static enum slot_role role_of(const struct shard_map *m, const struct slot *s) {
   return s->owner == m->self ? ROLE_LOST : ROLE_ELSEWHERE;
 }
 
+/* A follower may skip the map of the release. It has then applied no commit after that release. */
+static void keep_period(dw_engine *e, struct live_slot *live) {
+  struct period_block *b = shard_of(e)->periods;
+  const bool is_served = live->role == ROLE_OWNER || live->role == ROLE_OUTDATED;
+  const struct slot_period ended = {live->since, is_served ? engine_applied_lsn(e) + 1 : live->until, live->earlier};
+  const struct slot_period *last = b->used ? &b->periods[b->used - 1] : NULL;
+  if (ended.until <= ended.since || b->used == BLOCK_PERIODS) return;
+  if (!last || last->since != ended.since || last->until != ended.until || last->earlier != ended.earlier)
+    b->periods[b->used++] = ended;
+  live->earlier = &b->periods[b->used - 1];
+}
+
 struct slot_changes {
   bool has_lost, has_gained;
 };
 
-static struct slot_changes install_slots(struct live_slot *live, const struct shard_map *m) {
+static struct slot_changes install_slots(dw_engine *e, const struct shard_map *m) {
+  struct live_slot *live = shard_of(e)->slots;
   struct slot_changes changes = {0};
   for (const struct slot *s = m->slots; s < m->slots + SLOT_COUNT; s++, live++) {
     const enum slot_role role = role_of(m, s);
     changes.has_lost |= live->role == ROLE_OWNER && role != ROLE_OWNER;
     changes.has_gained |= live->role != ROLE_OWNER && role == ROLE_OWNER;
+    if (live->since < s->since) keep_period(e, live);
     if (live->since != s->since) live->since = s->since;
     if (s->until && live->until != s->until) live->until = s->until;
     if (live->role != role) live->role = (uint8_t)role;
@@ -100,7 +137,7 @@ static void install(dw_engine *e, const void *decoded) {
     const bool has_other_gap = s->confirmed_gap != gap;
     const bool loses_all = !s->in_use || (gap == UINT64_MAX && has_other_gap);
     if (gap == UINT64_MAX) s->confirmed_gap = gap;
-    const struct slot_changes changes = install_slots(s->slots, m);
+    const struct slot_changes changes = install_slots(e, m);
     s->confirmed_gap = gap;
     s->in_use = true;
     s->releases += changes.has_lost || loses_all;
@@ -192,6 +229,10 @@ static int init(dw_engine *e) {
 static void destroy(dw_engine *e) {
   pthread_mutex_destroy(&shard_of(e)->mu);
   free(shard_of(e)->slots);
+  for (struct period_block *b = shard_of(e)->periods, *older; b; b = older) {
+    older = b->older;
+    free(b);
+  }
 }
 
 const struct engine_module shard_module = {.state_bytes = sizeof(struct shard),

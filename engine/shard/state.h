@@ -20,9 +20,15 @@ enum slot_role {
   ROLE_LOST,
   ROLE_OUTDATED /* an unconfirmed owner that knows a newer one */
 };
+/* An earlier range of LSNs in which the shard served a slot. It never changes, and several slots may share it. */
+struct slot_period {
+  dw_lsn since, until;
+  const struct slot_period *earlier;
+};
 struct live_slot {
   _Atomic uint8_t role;
   _Atomic dw_lsn since, until;
+  const struct slot_period *_Atomic earlier; /* for snapshots that are older than the slot's return; may be NULL */
 };
 
 /* The source's hold on the slots of one attempt. It is valid only in its epoch. */
@@ -39,13 +45,14 @@ struct shard {
   struct live_slot *_Atomic slots; /* SLOT_COUNT of them; allocated before the first map is installed */
   _Atomic uint64_t confirmed_gap;  /* the gap_epoch with which this cluster is confirmed; UINT64_MAX: none */
   _Atomic uint64_t changes, releases;
-  atomic_bool has_other_slots; /* the served slots have changed since the sweep has last cleared this */
+  atomic_bool has_other_slots;   /* the served slots have changed since the sweep has last cleared this */
   _Atomic dw_lsn import_attempt; /* 0 without an import */
   _Atomic uint8_t import_phase;
 
-  pthread_mutex_t mu; /* guards the next two */
+  pthread_mutex_t mu; /* guards the next three */
   const struct shard_map *map;
   struct shard_listener *listeners;
+  struct period_block *periods; /* the newest block; private to shard.c */
 
   /* The holder of the log role changes these. */
   struct freeze freeze;

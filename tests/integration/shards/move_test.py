@@ -123,6 +123,28 @@ def a_watch_ends_when_its_slot_leaves_and_returns(processes):
         assert moved.pipeline("WATCH {t}missing", "MULTI", "INCR {t}missing", "EXEC")[-1] == [1]
 
 
+def a_snapshot_keeps_a_slot_that_leaves_and_returns(processes):
+    shards = Shards(processes)
+    a, b = shards.start("a", "b")
+
+    def open_snapshot(kind):
+        reader = a.primary.connect()
+        reader.call("DW.FEED", "OPEN", kind)
+        return reader
+
+    readers = []
+    for value in "first", "second":
+        a.call("SET", "{t}k", value)
+        readers += [(open_snapshot(kind), value) for kind in ("SNAPSHOT-ONLY", "SNAPSHOT")]
+        shards.move(SLOT, b)
+        readers.append((open_snapshot("SNAPSHOT-ONLY"), None))
+        shards.move(SLOT, a)
+    for reader, value in readers:
+        with reader:
+            snapshot = str(reader.call("DW.FEED", "READ")).partition("snapshot-end")[0]
+        assert f"'{value}'" in snapshot and "slot_in" not in snapshot if value else "{t}k" not in snapshot, (value, snapshot)
+
+
 def tokens_and_reservations_move_with_their_keys(processes):
     shards = Shards(processes)
     a, b = shards.start("a", "b")
@@ -259,6 +281,7 @@ def a_write_that_meets_the_freeze_is_redirected(processes):
 
 play(all_types_arrive_exactly_under_load, keys_expire_at_the_target, tokens_and_reservations_move_with_their_keys,
      keys_that_have_arrived_count_towards_the_size_limit, a_watch_ends_when_its_slot_leaves_and_returns,
+     a_snapshot_keeps_a_slot_that_leaves_and_returns,
      a_flush_touches_only_the_keys_of_its_shard, a_cancelled_move_leaves_nothing_behind, a_move_survives_the_failover_of_each_side,
      the_source_keeps_its_copy_until_the_target_has_archived, a_release_needs_an_unbroken_freeze, a_write_that_meets_the_freeze_is_redirected,
      a_copy_redirects_but_keeps_its_keys)
