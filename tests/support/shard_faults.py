@@ -26,7 +26,7 @@ class Trial:
         self.shards = self.deployment.start("a", "b", "c", nodes=3)
         self.history = History([node for shard in self.shards for node in shard.nodes], self.stopping)
         self.owners = [self.shards[0]] * SLOTS
-        self.source, self.target, self.moves, self.threads = *self.shards[:2], 0, []  # of the current move
+        self.moves, self.threads, self.moving = 0, [], self.shards[:2]  # the last has the current move's source and target
 
     # ---- the operator's thread. A node may fail at any time, so each request is repeated. ----
 
@@ -36,11 +36,12 @@ class Trial:
     def move(self, rng):
         first, count = rng.randrange(SLOTS), rng.choice((1, 2000, 8000, 8000))
         slots, rate = range(first, min(first + count, SLOTS)), rng.choice((None, None, 400_000))
-        self.source, self.target = self.owners[first], rng.choice([shard for shard in self.shards if shard is not self.owners[first]])
-        self.note(f"move {slots[0]}-{slots[-1]} to {self.target.name}")
-        self.await_operator("the plan", lambda: self.deployment.plan(slots, self.target, rate) or True)
-        self.await_operator("the move", lambda: not (status := self.target.status())["planned_slots"] and not status["importing_slots"])
-        self.owners[slots.start:slots.stop] = [self.target] * len(slots)
+        target = rng.choice([shard for shard in self.shards if shard is not self.owners[first]])
+        self.moving = self.owners[first], target
+        self.note(f"move {slots[0]}-{slots[-1]} to {target.name}")
+        self.await_operator("the plan", lambda: self.deployment.plan(slots, target, rate) or True)
+        self.await_operator("the move", lambda: not (status := target.status())["planned_slots"] and not status["importing_slots"])
+        self.owners[slots.start:slots.stop] = [target] * len(slots)
 
     def rebalance(self):
         def read_owners():
@@ -82,7 +83,7 @@ class Trial:
         self.await_progress()
         time.sleep(self.rng.uniform(0, 0.15))  # a random point of the next move
         how, who = fault.split("-")
-        source, target, either = self.source, self.target, self.rng.randrange(2)
+        (source, target), either = self.moving, self.rng.randrange(2)
         victims = {"source": [source], "target": [target], "both": [source, target], "follower": [(source, target)[either]]}[who]
         nodes = [roles[shard][who == "follower"] for shard in victims]
         self.note(f"{fault}: {', '.join(node.name for node in nodes)}")
