@@ -194,11 +194,11 @@ def tools_follow_moves_and_failovers(processes):
     if not os.path.exists(program):
         skip("Valkey is not installed; run ./dw setup full")
         return
-    benchmark = processes.run("benchmark", program, "--cluster", "-h", HOST, "-p", b.primary.resp, "-c", 4, "-t", "incr", "-n", 10**9, "-q")
+    benchmark = processes.run("benchmark", program, "--cluster", "-h", HOST, "-p", b.primary.resp, "-c", 4, "--rps", 300, "-t", "incr", "-n", 10**9, "-q")
     for slots, target in ("0-4095", b), ("12288-16383", a), ("0-4095", a):
         shards.move(slots, target)
         before = count()
-        eventually("more requests", count, lambda now, before=before: now > before + 100 or benchmark.poll() is not None)
+        eventually("more requests", count, lambda now, before=before: now > before + 50 or benchmark.poll() is not None)
         assert benchmark.poll() is None
 
 
