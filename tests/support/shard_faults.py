@@ -133,7 +133,13 @@ class Trial:
 def run_trial(processes, seed, faults, note=lambda text: None):
     """Injects the faults in that order, and calls `note` for each move and fault. Returns the checked History."""
     trial = Trial(processes, seed, note)
-    trial.load(faults)
-    trial.check()
+    try:
+        trial.load(faults)
+        trial.check()
+    except BaseException:
+        for shard in trial.shards:
+            for node in (node for node in shard.nodes if node.is_running() and not node.is_frozen()):
+                print(node.name, attempt(shard.status, node))
+        raise
     print(f"{trial.moves} moves and {len(faults)} faults: {trial.history.summary()}")
     return trial.history
