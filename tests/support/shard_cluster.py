@@ -19,7 +19,7 @@ import pathlib
 import shutil
 import time
 
-from nodes import Client, Etcd, Node, Refused, await_failover_ready, await_primary, dabbawal, kill_and_promote, start_cluster, tls_context
+from nodes import Client, Etcd, Node, Refused, await_failover_ready, dabbawal, kill_and_promote, start_cluster, tls_context
 from processes import HOST, PATIENCE_S, await_, eventually
 
 SLOTS = 16384
@@ -59,7 +59,10 @@ class Shard:
     @property
     def primary(self):
         """Waits for it. Frozen nodes are not asked."""
-        return self.nodes[0] if len(self.nodes) == 1 else await_primary([n for n in self.nodes if n.is_running() and not n.is_frozen()])
+        def only():
+            leading = [node for node in self.nodes if node.is_running() and not node.is_frozen() and node.ok("/primary")]
+            return len(leading) == 1 and leading[0]
+        return self.nodes[0] if len(self.nodes) == 1 else await_("a primary", only)
 
     @property
     def followers(self):
