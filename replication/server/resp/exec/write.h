@@ -32,12 +32,12 @@ struct pending_write {
   struct pending_write *done_next; /* on the loop's stack of completed writes */
   struct conn *c;
   bool done;
-  bool group; /* its job is a router's group of writes (DW.GROUP) */
+  bool group;    /* its job is a router's group of writes (DW.GROUP) */
+  uint16_t slot; /* as in struct dw_message */
   int rc;
   dw_lsn lsn;
   char *error; /* the message for rc; NULL if there was no memory for it */
   enum error_reason reason;
-  uint16_t slot;
   struct used_slots used; /* by the command, on a shard */
   struct buf reply;       /* sent if rc is DW_OK; empty means +OK */
   bool publishes;         /* `reply` is a pubsub_item and its message_id, published when the entry reaches the head */
