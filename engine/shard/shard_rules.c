@@ -1,8 +1,6 @@
 /* See shard_rules.h. */
 #include "engine/shard/shard_rules.h"
 
-#include <stdio.h>
-
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -97,7 +95,7 @@ static int add_entry(struct shard_map *m, const char *name) {
     return -1;
   }
   m->shards[m->count] = (struct shard_entry){0};
-  (void)snprintf(m->shards[m->count].name, SHARD_NAME_BYTES, "%s", name);
+  memcpy(m->shards[m->count].name, name, strnlen(name, SHARD_NAME_BYTES - 1));
   return m->count++;
 }
 
