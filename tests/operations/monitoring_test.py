@@ -140,6 +140,11 @@ class Watch:
             if selector.startswith(LATE):
                 with open(f"{SOURCE}/docs/reference/metrics.md") as f:
                     assert f"`{selector.split('{')[0]}`" in f.read(), f"{where}: {selector} is not in docs/reference/metrics.md"
+            elif selector.startswith("dabbawal_shard_"):  # this cluster has a link, so it cannot be a shard
+                with open(f"{SOURCE}/docs/reference/metrics.md") as f:
+                    row = re.search(rf"^\| `{selector.split('{')[0]}\b([^|]*)\|", f.read(), re.MULTILINE)
+                assert row, f"{where}: {selector} is not in docs/reference/metrics.md"
+                labels.update(re.findall(r"\w+", row[1]), *self.await_series(where, "up"))
             else:
                 labels.update(*self.await_series(where, f"last_over_time({selector}[5m])"))
         return labels

@@ -4,6 +4,7 @@ usage: server_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]
 """
 # test: asan tsan lua seconds=20
 
+import itertools
 import json
 import pathlib
 import re
@@ -303,9 +304,12 @@ def only_one_of_two_switchovers_wins(n1, n2, n3):
         assert "OK" in replies, replies
         for node in candidates:
             eventually("the end of the switchover", lambda node=node: node.call("INFO", "replication"), lambda info: "state:no-failover" in info)
-        # A late candidate may take over from the winner. The old primary then votes again, but as a follower.
+        # A late candidate may take over from the winner, and then gets a vote too. It must have followed the winner first.
         await_("the old primary to follow", lambda old=old, start=start: "now a follower" in old.log()[start:])
-        assert old.log()[start:].split("now a follower")[0].count("a vote for its promotion") == 1, old.log()[start:]
+        votes = re.findall(r"promised epoch (\d+) to node (n\d) ", old.log()[start:].split("now a follower")[0])
+        assert votes, old.log()[start:]
+        for (earlier, _), (_, name) in itertools.pairwise(votes):
+            assert any(node.name == name and f"following epoch {earlier} " in node.log() for node in candidates), old.log()[start:]
 
 
 def a_beaten_candidate_follows_the_winner(n1, n2, n3):
