@@ -66,31 +66,35 @@ def hand_over(options: argparse.Namespace) -> dict[str, float]:
                 "slowest write during the copy, ms": 1000 * max(times), "move of the set, s": seconds}
 
 
-def cpu_seconds(shards: Shards) -> float:
+def cpu_seconds(shards: list[Shard]) -> float:
     stats = (pathlib.Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split() for shard in shards for node in shard.nodes)
     return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
 
 
-def cpu_for_a_write(options: argparse.Namespace, count: int, at_once: bool) -> float:
-    with Processes("shards") as processes, concurrent.futures.ThreadPoolExecutor(count if at_once else 1) as pool:
-        shards = Shards(processes)
-        shards.start(*(f"s{number}n" for number in range(count)), nodes=options.nodes)
-        shards.balance()
-        shards.await_cleanup()
+def cpu_for_a_write(options: argparse.Namespace, deployments: int, count: int) -> float:
+    """Loads `count` shards in each deployment, all at the same time."""
+    with Processes("shards") as processes, concurrent.futures.ThreadPoolExecutor(deployments * count) as pool:
+        loaded: list[Shard] = []
+        for deployment in range(deployments):
+            shards = Shards(processes)
+            loaded += shards.start(*(f"d{deployment}s{number}n" for number in range(count)), nodes=options.nodes)
+            shards.balance()
+            shards.await_cleanup()
 
         def load(number: int) -> None:
-            key = f"{{{key_in(number * SLOTS // count)}}}:__rand_int__"
-            run("redis-benchmark", "-p", shards.shards[number].primary.resp, "-n", options.writes, "-r", 1000000, "-c", 8, "-P", 32, "-q", "SET", key, VALUE)
+            key = f"{{{key_in(number * SLOTS // len(loaded))}}}:__rand_int__"
+            run("redis-benchmark", "-p", loaded[number].primary.resp, "-n", options.writes, "-r", 1000000, "-c", 8, "-P", 32, "-q", "SET", key, VALUE)
 
-        before = cpu_seconds(shards)
-        list(pool.map(load, range(count)))
-        return 1e6 * (cpu_seconds(shards) - before) / (count * options.writes)
+        before = cpu_seconds(loaded)
+        list(pool.map(load, range(len(loaded))))
+        return 1e6 * (cpu_seconds(loaded) - before) / (len(loaded) * options.writes)
 
 
 def cpu(options: argparse.Namespace) -> dict[str, float]:
-    return {"CPU with 1 shard, us": cpu_for_a_write(options, 1, True),
-            f"CPU with {options.shards} shards in turn, us": cpu_for_a_write(options, options.shards, False),
-            f"CPU with {options.shards} shards at once, us": cpu_for_a_write(options, options.shards, True)}
+    """The separate deployments show how much of a difference comes from sharing one machine."""
+    return {"CPU with 1 shard, us": cpu_for_a_write(options, 1, 1),
+            f"CPU with {options.shards} shards, us": cpu_for_a_write(options, 1, options.shards),
+            f"CPU with {options.shards} deployments of 1 shard, us": cpu_for_a_write(options, options.shards, 1)}
 
 
 def main() -> None:
@@ -102,7 +106,7 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=1000000)
     parser.add_argument("--elements", type=int, default=10000000)
     parser.add_argument("--shards", type=int, default=8)
-    parser.add_argument("--writes", type=int, default=500000, help="for each shard")
+    parser.add_argument("--writes", type=int, default=300000, help="for each shard")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     use_programs(options.build)

@@ -326,7 +326,7 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
 }
 
 /* What one needs to know of the write; NULL: no memory, which is said. */
-static struct pending_write *pending_create(struct conn *c, const struct cmd *cmd, size_t bytes) {
+static inline struct pending_write *pending_create(struct conn *c, const struct cmd *cmd, size_t bytes) {
   struct pending_write *p = pending_take(c);
   if (!p) {
     conn_error(c, "OOM out of memory; nothing was written");
