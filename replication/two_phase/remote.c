@@ -97,6 +97,7 @@ int remote_receive(struct remote *r, uint64_t deadline_ms, dw_bytes *reply) {
   if (p.kind != '-') return DW_OK;
   rc = error_of(*reply);
   if (rc == DW_READ_ONLY || rc == DW_FENCED || rc == DW_IO || rc == DW_UNSUPPORTED) return leave_node(r, rc);
+  if (rc == DW_WRONG_SHARD) return leave_node(r, rc); /* a shard's former primary says MOVED, and then disconnects */
   dw_fail_prefix(rc, "%s", r->address);
   return rc;
 }
