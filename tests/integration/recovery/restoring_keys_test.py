@@ -82,7 +82,8 @@ def with_a_status_of(answer, command):
 
     class Primary(socketserver.BaseRequestHandler):
         def handle(self):
-            self.request.sendall(b"+master\r\n" if b"ROLE" in self.request.recv(4096) else answer + b"\r\n")
+            request = self.request.recv(4096)
+            self.request.sendall(b"+master\r\n" if b"ROLE" in request else b"$-1\r\n" if b"DW.SHARD" in request else answer + b"\r\n")
 
     with socketserver.TCPServer((HOST, 0), Primary) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
