@@ -269,10 +269,9 @@ static bool may_run_again(const struct client *c, const uint8_t *reply, size_t n
 }
 
 /* True if the reply is a redirect that the client cannot pass to a front. A follower may not have the latest map, and
- * the router may not know yet that the cluster is a shard. A script can return any error. */
+ * the router may not know yet that the cluster is a shard. */
 static bool is_early_redirect(const struct client *c, const uint8_t *reply, size_t n) {
-  if (reply[0] != '-' || (c->committed && !c->had_no_effect) || !reply_redirects(reply, n)) return false;
-  return c->lane ? !c->on_primary : c->router->is_sharded || !c->uses_scripts;
+  return reply[0] == '-' && !(c->lane && c->on_primary) && reply_redirects(c, reply, n);
 }
 
 static bool take_early_redirect(struct client *c, struct request *q) {

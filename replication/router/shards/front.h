@@ -23,8 +23,8 @@ size_t front_memory(const struct client *); /* of its lanes and of the replies t
 void front_close(struct client *);          /* ends its lanes; does nothing unless the client is a front */
 
 /* lanes.c. All but the first take a lane. */
-bool reply_redirects(const uint8_t *reply, size_t n);  /* true for MOVED and CLUSTERDOWN */
-void lane_classify(struct client *, struct request *); /* call when the request joins the queue */
+bool reply_redirects(const struct client *, const uint8_t *reply, size_t n); /* a node's own MOVED or CLUSTERDOWN */
+void lane_classify(struct client *, struct request *);                       /* call when the request joins the queue */
 void lane_parse_again(struct client *);
 /* Gives the lane's router a script that only the router of another shard has. */
 void lane_find_script(struct client *, struct slice digest);

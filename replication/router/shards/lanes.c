@@ -160,7 +160,10 @@ static bool has_code(const uint8_t *reply, size_t n, const char *code) {
   return n > strlen(code) && memcmp(reply, code, strlen(code)) == 0;
 }
 
-bool reply_redirects(const uint8_t *reply, size_t n) {
+/* A script can return any error, and only a shard escapes one that looks like a redirect. */
+bool reply_redirects(const struct client *c, const uint8_t *reply, size_t n) {
+  const bool is_shard = c->lane ? !table_of(c)->has_left : c->router->is_sharded;
+  if ((c->committed && !c->had_no_effect) || (c->uses_scripts && !is_shard)) return false;
   return has_code(reply, n, "-MOVED ") || has_code(reply, n, "-CLUSTERDOWN ");
 }
 
@@ -247,8 +250,7 @@ bool lane_take_error(struct client *lane, const uint8_t *error, size_t n) {
   struct client *c = lane->outer;
   struct part *p = lane->lane->first;
   const struct request *q = request_at(lane, lane->head);
-  if (q->effect == LOADS_POLICIES || (lane->committed && !lane->had_no_effect)) return false;
-  if (!reply_redirects(error, n) || p->answered + 1 < p->commands) return false;
+  if (q->effect == LOADS_POLICIES || !reply_redirects(lane, error, n) || p->answered + 1 < p->commands) return false;
   p->is_redirected = true;
   c->router->v.redirects++;
   const uint8_t kind = request_at(c, p->request)->plan.kind;

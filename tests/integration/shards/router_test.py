@@ -91,6 +91,17 @@ def check_scripts(client):
     assert client.pipeline(("FCALL", "name", 1, LOW), ("FCALL", "name", 1, HIGH)) == [LOW, HIGH]
 
 
+def check_script_errors(client):
+    """A script that returns the text of a redirect runs once, and its error does not look like one."""
+    fails, counter = "return redis.error_reply(ARGV[1])", f"{{{LOW}}}runs"
+    client.call("FUNCTION", "LOAD", "#!lua name=errors\nredis.register_function{function_name='fail', flags={'no-writes'}, callback=function(_, args) error({err=args[1]}) end}")
+    for text in f"MOVED {key_slot(LOW)} 127.0.0.1:1", "MOVED 1 127.0.0.1:1", "CLUSTERDOWN no", "ASK 1 127.0.0.1:1":
+        for words in ("EVAL_RO", fails), ("FCALL_RO", "fail"), ("EVAL", fails), ("EVAL", f"redis.call('incr', KEYS[1]) {fails}"):
+            assert client.ask(*words, 1, counter, text).startswith(f"ERR {text}"), words
+    client.pipeline(("MULTI",), ("EVAL", f"redis.call('incr', KEYS[1]) {fails}", 1, counter, "MOVED 5 127.0.0.1:1"))
+    assert client.send(("EXEC",)).raw() == b"*1\r\n-ERR MOVED 5 127.0.0.1:1\r\n" and client.call("GET", counter) == "5"
+
+
 def commands_reach_their_shards(processes):
     shards = Shards(processes, tls=True)
     a, b = shards.start("a", "b")
@@ -104,6 +115,7 @@ def commands_reach_their_shards(processes):
     check_keys(client, a, b)
     check_transactions(client, router)
     check_scripts(client)
+    check_script_errors(client)
     assert "standalone" in client.call("HELLO", 3) and "cluster_enabled:0" in client.call("INFO")
     assert client.send(("GET", "{a}none"), ("MGET", f"{{{LOW}}}none", f"{{{HIGH}}}none")).raw() + client.raw() == b"_\r\n*2\r\n_\r\n_\r\n"
     assert "dabbawal shard" in client.ask("ACL", "SETUSER", "app") and "dabbawal shard" in client.ask("DW.POLICY", "REMOVE", "PREFIX", "p")
@@ -167,6 +179,7 @@ def clients_stay_while_shards_come_and_go(processes):
     b.call("DW.SHARD", "LEAVE")
     await_("the router to see that", lambda: "shards" not in router.status())
     assert sorted(scan(client)) == KEYS == client.call("MGET", *KEYS)
+    assert client.ask("EVAL_RO", "return redis.error_reply('CLUSTERDOWN own')", 1, LOW) == "CLUSTERDOWN own"
 
 
 def count_up(router, name, progress, stop):

@@ -134,7 +134,7 @@ static int step(const struct vm_task *t) {
 
 int script_run_in_job(struct key_command *e, struct script_run *r) {
   struct job *j = e->job;
-  const size_t room = e->room, bytes_needed = e->bytes_needed;
+  const size_t room = e->room, bytes_needed = e->bytes_needed, reply_at = e->reply->len;
   const unsigned db = e->db;
   r->task.proto = e->proto;
   r->task.reply = e->reply;
@@ -152,6 +152,7 @@ int script_run_in_job(struct key_command *e, struct script_run *r) {
   e->bytes_needed = bytes_needed;
   e->db = db; /* a SELECT in a script lasts only until the script ends */
   if (e->log) write_view_end_group_if_slow(e->log);
+  if (rc == DW_OK) rc = redirect_escape_script_error(j->server->e, e->reply, reply_at);
   if (rc == DW_OK) rc = scripts_reserve_reply(j->scripts, &j->scripts_held, e->reply->len + j->news.len);
   if (rc) { /* the error reply may be queued for a long time, and no limit covers these buffers */
     buf_free(e->reply);

@@ -1,6 +1,7 @@
 /* See redirect.h. */
 #include "replication/server/resp/shards/redirect.h"
 
+#include "engine/collections/encoding.h"
 #include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/dispatch.h"
@@ -248,4 +249,12 @@ int redirect_check_script_command(struct key_command *e, const struct cmd *cmd, 
   command_add_slots(cmd, spec, &e->job->used_in_run);
   if (!e->job->used_in_run.several) return DW_OK;
   return dw_fail_slot(dw_fail(DW_WRONG_SHARD, "the script has used keys of several slots"), SEVERAL_SLOTS);
+}
+
+int redirect_escape_script_error(dw_engine *e, struct buf *reply, size_t at) {
+  static const char *const codes[] = {"-MOVED", "-ASK ", "-CLUSTERDOWN"};
+  for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
+    if (reply->len - at > strlen(codes[i]) && memcmp(reply->data + at, codes[i], strlen(codes[i])) == 0)
+      return shard_in_use(e) ? buf_splice(reply, at + 1, 0, &(struct slice){(const uint8_t *)"ERR ", 4}, 1) : DW_OK;
+  return DW_OK;
 }

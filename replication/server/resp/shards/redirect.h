@@ -29,4 +29,8 @@ int redirect_check_slot(dw_engine *, uint16_t slot);
 int redirect_check_script_command(struct key_command *, const struct cmd *, const struct cmd_spec *);
 int redirect_check_channel(dw_engine *, const uint8_t *sharded_channel, size_t n); /* also if it is not a shard */
 
+/* On a shard, puts "ERR " before a script's error that a client would take for a redirect, and for which it would run
+ * the script again. The script's reply begins at `at`. Any thread may call this. Errors: DW_NO_MEMORY. */
+int redirect_escape_script_error(dw_engine *, struct buf *reply, size_t at);
+
 #endif
