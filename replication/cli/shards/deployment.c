@@ -57,19 +57,38 @@ int cluster_find_primary(const char *node, const struct shard_history *history, 
   return rc ? rc : primary_search_run(&(struct primary_search){.seeds = s.seeds.count, .max_hops = 1}, ask_node, &s);
 }
 
-int cluster_read_map(const char *address, struct shard_map **out) {
-  struct buf bytes = {0};
-  char kind = 0;
+/* A router passes on the map of a shard, but presents itself as a standalone server. */
+static bool is_router(struct resp_client *client) {
+  dw_bytes info;
+  return resp_client_ask(client, WORDS("INFO", "cluster"), &info) == DW_OK &&
+         !node_info_number(info, "cluster_enabled");
+}
+
+int server_read_map(const char *address, unsigned timeout_ms, struct shard_map **out, bool *from_router) {
+  struct resp_client *client = NULL;
+  dw_bytes bytes = {0};
   *out = NULL;
-  int rc = resp_call(address, ASK_MS, "DW.SHARD MAP", &kind, &bytes);
-  if (rc && dw_error_reason() == REASON_UNKNOWN_COMMAND) rc = DW_OK, kind = '_';
-  if (rc == DW_OK && kind != '_') {
+  int rc = resp_client_open_as(address, NULL, timeout_ms, &client);
+  if (rc == DW_OK) rc = resp_client_ask(client, WORDS("DW.SHARD", "MAP"), &bytes);
+  if (rc && dw_error_reason() == REASON_UNKNOWN_COMMAND) rc = DW_OK;
+  if (bytes.size) {
     *out = shard_map_create();
-    rc = *out ? shard_map_decode(bytes.data, bytes.len, *out) : DW_NO_MEMORY;
+    rc = *out ? shard_map_decode(bytes.data, bytes.size, *out) : DW_NO_MEMORY;
     if (rc) dw_fail_prefix(rc, "%s", address);
   }
   if (*out && (rc || !(*out)->count)) free(*out), *out = NULL;
-  buf_free(&bytes);
+  *from_router = *out && is_router(client);
+  resp_client_close(client);
+  return rc;
+}
+
+int cluster_read_map(const char *address, struct shard_map **out) {
+  bool from_router;
+  int rc = server_read_map(address, ASK_MS, out, &from_router);
+  if (!from_router) return rc;
+  rc = dw_fail(DW_INVALID, "%s is a router, but this command needs a node of a shard", address);
+  free(*out);
+  *out = NULL;
   return rc;
 }
 

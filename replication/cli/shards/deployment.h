@@ -59,7 +59,10 @@ bool deployment_changed(const struct deployment *before, const struct deployment
 /* Finds the primary of the cluster of a NODE argument. Unless `history` is NULL, it accepts only that cluster, and no
  * primary from before that gap. Errors: those of the last node that it asked; DW_READ_ONLY if that is no primary. */
 int cluster_find_primary(const char *node, const struct shard_history *history, char primary[ADDRESS_BYTES]);
-/* Reads one node's map, which the caller frees. Sets *out to NULL if the node is not a shard. */
+/* Reads one node's map, which the caller frees. Sets *out to NULL if the node is not a shard. A router of shards gives
+ * DW_INVALID, because it does not stand for one of them. */
 int cluster_read_map(const char *address, struct shard_map **out);
+/* Likewise, but also accepts such a router, which gives the map of one of its shards. */
+int server_read_map(const char *address, unsigned timeout_ms, struct shard_map **out, bool *from_router);
 
 #endif

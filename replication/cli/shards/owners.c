@@ -5,45 +5,33 @@
 #include <string.h>
 
 #include "engine/shard/shard.h"
-#include "replication/cli/request.h"
-#include "replication/client/node_info.h"
-#include "replication/server/resp/client/call.h"
 #include "wal/base/service/clock.h"
 
 #define HAND_OVER_MS 10000u
 #define PAUSE_MS 20u
 
-/* A router passes on the map of a shard, but presents itself as a standalone server. */
-static bool is_router(const char *address, unsigned timeout_ms) {
-  struct buf info = {0};
-  const bool is_standalone = cli_request(address, timeout_ms, "INFO cluster", &info) == DW_OK &&
-                             !node_info_number((dw_bytes){info.data, info.len}, "cluster_enabled");
-  buf_free(&info);
-  return is_standalone;
+static int fail_unconfirmed(const char *shard, const char *node) {
+  return dw_fail(DW_INVALID, "shard %s at %s is not confirmed; see dabbawal shard confirm --help", shard, node);
 }
 
-/* A router would send some commands to all shards, so it must not stand for one of them. */
-static int look_past_router(const char *node, unsigned timeout_ms, struct deployment **out) {
-  int rc = deployment_look(node, out);
-  struct deployment *first = *out;
-  if (!first || !is_router(node, timeout_ms)) return rc;
-  rc = deployment_look(first->shards[first->named].entry.addresses, out);
-  deployment_free(first);
-  return rc || *out ? rc : dw_fail(DW_INVALID, "the shard behind the router %s is no longer a shard", node);
+/* The entry of an unconfirmed shard has the addresses of the original. */
+static int look_past_router(const char *router, const struct shard_map *map, struct deployment **out) {
+  const struct shard_entry *own = &map->shards[map->self];
+  const int rc = map->is_confirmed ? deployment_look(own->addresses, out) : fail_unconfirmed(own->name, router);
+  return rc || *out ? rc : dw_fail(DW_INVALID, "the shard behind the router %s is no longer a shard", router);
 }
 
 int owners_look(const char *node, unsigned timeout_ms, struct deployment **out) {
-  struct buf map = {0};
-  char kind = 0;
+  struct shard_map *map;
+  bool from_router;
   *out = NULL;
-  int rc = resp_call(node, timeout_ms, "DW.SHARD MAP", &kind, &map);
-  buf_free(&map);
-  if (rc) return dw_error_reason() == REASON_UNKNOWN_COMMAND ? DW_OK : rc;
-  if (kind != '$' || (rc = look_past_router(node, timeout_ms, out)) || !*out) return rc;
+  int rc = server_read_map(node, timeout_ms, &map, &from_router);
+  if (map) rc = from_router ? look_past_router(node, map, out) : deployment_look(node, out);
+  free(map);
+  if (!*out) return rc;
   const struct deployed_shard *named = &(*out)->shards[(*out)->named];
   if (!named->map || named->is_confirmed || named->entry.is_removed) return DW_OK;
-  rc = dw_fail(DW_INVALID, "shard %s at %s is not confirmed; see dabbawal shard confirm --help", named->entry.name,
-               node);
+  rc = fail_unconfirmed(named->entry.name, node);
   deployment_free(*out);
   *out = NULL;
   return rc;

@@ -99,6 +99,9 @@ def load_refuses_what_shards_cannot_do(processes):
          "command 6: ERR the command has no key")
     says(load(a.addresses, ("SELECT", 3), ("SET", x, 1), code=1), "uses database 3, but a sharded deployment has only database 0")
     assert exported(a.addresses) == [("good", "1")]
+    script = "if redis.call('incr', KEYS[1]) < 3 then return redis.error_reply('MOVED 1 127.0.0.1:1') end"
+    says(load(a.addresses, ("EVAL", script, 1, x), code=1), "command 1: ERR MOVED")
+    assert a.call("GET", x) == "1"
 
 
 def load_keeps_the_order_of_each_key_during_a_move(processes):
@@ -156,6 +159,17 @@ def a_router_stands_for_its_shards(processes, plain):
     assert exported(router.address) == pairs() and all(shard.call("FCALL", "one", 0) == 1 for shard in shards)
     says(dabbawal("diff", router.address, plain.address), "600 equal")
     says(dabbawal("backup", f"file://{processes.dir}/bases", "--from", router.address), "2 shards cover every slot")
+    for words in ("shard", "status"), ("shard", "leave", "--force"), ("shard", "confirm"), ("export", "--one-shard"):
+        says(dabbawal(*words, router.address, code=1), f"{router.address} is a router")
+
+
+def a_router_of_a_copy_does_not_lead_to_the_original(processes):
+    shards, url = Shards(processes), f"file://{processes.dir}/bases"
+    a = shards.add("a")
+    dabbawal("backup", url, "--from", a.addresses)
+    router = Router(processes, restored(processes, url, a, "copy").primary).start()
+    says(load(router.address, ("SET", "k", 1), code=1), "is not confirmed")
+    assert not a.call("DBSIZE")
 
 
 def now():
@@ -324,7 +338,7 @@ def a_user_with_few_commands_needs_no_new_one(node):
 
 
 play(load_takes_every_format, load_refuses_what_shards_cannot_do, load_keeps_the_order_of_each_key_during_a_move,
-     export_and_diff_see_each_key_once, a_router_stands_for_its_shards, backups_cover_every_slot,
+     export_and_diff_see_each_key_once, a_router_stands_for_its_shards, a_router_of_a_copy_does_not_lead_to_the_original, backups_cover_every_slot,
      restores_before_during_and_after_a_move, restored_keys_fit_a_shard,
      restored_keys_respect_the_erasures_of_all_shards, the_tools_of_one_cluster_know_of_moves,
      a_feed_to_redis_stops_when_keys_move_away, a_user_with_few_commands_needs_no_new_one)
