@@ -24,7 +24,9 @@
 
 enum { EXIT_WARNING = 5, EXIT_CRITICAL = 6, EXIT_NOT_KNOWN = 7 };
 
+/* The queries of one cluster. */
 struct round_trip {
+  struct round_trip *next;        /* those of another shard */
   struct dial_access named, told; /* for addresses from the command line, and from other nodes */
   unsigned timeout_ms;
   size_t count;
@@ -144,6 +146,25 @@ static int print_compliance(const struct diagnosis *d, const struct round_trip *
   return !complete ? EXIT_NOT_KNOWN : level == FINDING_WARNING ? EXIT_WARNING : EXIT_OK;
 }
 
+/* Returns false if memory runs out. */
+static bool examine_other_shards(struct round_trip *first, struct diagnosis *d, const char *options) {
+  const cJSON *shard, *sharding = field_object((d->leader ? d->leader : d->node)->status, "sharding");
+  struct round_trip *r = first;
+  cJSON_ArrayForEach(shard, field_list(sharding, "shards")) {
+    if (field_true(shard, "own") || field_true(shard, "removed")) continue;
+    if (!(r = r->next = calloc(1, sizeof *r))) return false;
+    r->named = first->named;
+    r->told = first->told;
+    r->timeout_ms = first->timeout_ms;
+    ask_if_new(r, field_id(shard, "primary_node"), field_text(shard, "primary"));
+    ask_all(r);
+    struct diagnosis *other = doctor_diagnose(r->asked, r->count, options);
+    if (!other) return false;
+    diagnosis_add_shard(d, field_text(shard, "name"), other);
+  }
+  return true;
+}
+
 static int examine(char *const *addresses, size_t count, unsigned timeout_ms, const struct request *w) {
   struct dial_access access;
   char options[COMMAND_BYTES];
@@ -157,12 +178,17 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
   ask_all(r);
   status_query_options(options);
   struct diagnosis *d = doctor_diagnose(r->asked, r->count, options);
-  const int code = !d              ? cli_fail("doctor", EXIT_RUNTIME, "out of memory while evaluating the responses")
+  const bool checks_health = !w->compliance && !w->restart && !w->remove;
+  const bool is_complete = d && (!checks_health || examine_other_shards(r, d, options));
+  const int code = !is_complete    ? cli_fail("doctor", EXIT_RUNTIME, "out of memory while evaluating the responses")
                    : w->compliance ? print_compliance(d, r, w, options)
                                    : print_report(d, w);
   diagnosis_free(d);
-  for (size_t i = 0; i < r->count; i++) async_query_free(&r->async_query[i]);
-  free(r);
+  for (struct round_trip *next; r; r = next) {
+    next = r->next;
+    for (size_t i = 0; i < r->count; i++) async_query_free(&r->async_query[i]);
+    free(r);
+  }
   return code;
 }
 
@@ -196,7 +222,7 @@ static int run(struct cli_call *c) {
 cli_table cli_doctor = {
   {"doctor", NULL, "HOST:PORT...", 1, DOCTOR_NODES_MAX / 2, run, CLI_DIALS,
    "check the whole cluster and suggest what to do",
-   "Queries the given nodes and all nodes that they know. Reports whether each node can safely be restarted or "
+   "Queries the given nodes and all nodes that they know, also in other shards. Reports whether each node can safely be restarted or "
    "removed, which writes are in doubt, which resource will run out first, whether clocks, versions or settings "
    "differ, and what to do next. It changes nothing and needs only the monitor permission. Without TLS, the password "
    "is sent only to the addresses on the command line.\n"

@@ -285,6 +285,21 @@ struct diagnosis *doctor_diagnose(const struct asked *asked, size_t count, const
 }
 
 void diagnosis_free(struct diagnosis *d) {
-  if (d) free(d->findings);
-  free(d);
+  for (struct diagnosis *next; d; d = next) {
+    next = d->next;
+    free(d->findings);
+    free(d);
+  }
+}
+
+/* A shard may be silent only because the doctor has no access to it. If it is down, the first shard reports that. */
+void diagnosis_add_shard(struct diagnosis *d, const char *shard, struct diagnosis *other) {
+  if (other->answering && other->verdict.level > d->verdict.level) {
+    d->verdict.level = other->verdict.level;
+    d->verdict.summary[0] = '\0';
+    sentences_add(d->verdict.summary, "Shard %s: %s", shard, other->verdict.summary);
+  }
+  other->shard = shard;
+  while (d->next) d = d->next;
+  d->next = other;
 }

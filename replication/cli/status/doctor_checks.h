@@ -69,12 +69,17 @@ struct diagnosis {
     const char *what;               /* "disk", "archive-backlog" */
     double in_ms;
   } fills_first;
+  const char *shard;      /* in the diagnosis of another shard: its name, which may contain control characters */
+  struct diagnosis *next; /* the diagnosis of the next other shard, which this one owns; may be NULL */
 };
 
 /* Evaluates the query results. They and `options` (see findings_new) must outlive the diagnosis, which the caller
  * frees with diagnosis_free. Returns NULL if out of memory. */
 struct diagnosis *doctor_diagnose(const struct asked *, size_t count, const char *options);
 void diagnosis_free(struct diagnosis *);
+/* Takes over the diagnosis of another shard. Its verdict replaces a milder one, unless none of its nodes has responded.
+ * `shard` must outlive the diagnosis. */
+void diagnosis_add_shard(struct diagnosis *, const char *shard, struct diagnosis *other);
 
 /* Finds the node whose id or name is `text`, or whose address is `address` (`text` parsed as HOST:PORT, or NULL).
  * Returns NULL unless exactly one node matches. */

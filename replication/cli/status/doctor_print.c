@@ -90,6 +90,20 @@ static void print_node(FILE *f, const struct style *s, const struct doctor_node 
   print_stop_answer(f, s, "remove", &n->remove);
 }
 
+static void print_other_shard(FILE *f, const struct style *s, const struct diagnosis *d) {
+  char title[80];
+  snprintf(title, sizeof title, "Shard %s", d->shard);
+  text_printable(title);
+  print_title(f, s, title);
+  if (d->answering) {
+    print_verdict(f, s, &d->verdict);
+    print_findings(f, s, d->findings);
+  } else {
+    fputs("  Not checked. Run the doctor on its nodes. ", f);
+    print_wrapped(f, s, 44, 2, d->findings->at[0].what);
+  }
+}
+
 /* The advice comes last, so that it is still on the screen when the output ends. */
 void doctor_print(FILE *f, const struct style *s, const struct diagnosis *d) {
   print_verdict(f, s, &d->verdict);
@@ -101,10 +115,11 @@ void doctor_print(FILE *f, const struct style *s, const struct diagnosis *d) {
       print_wrapped(f, s, TOPIC_INDENT, TOPIC_INDENT, d->topic[i]);
     }
     const cJSON *status = (d->leader ? d->leader : d->node)->status;
-    if (field_object(status, "sharding")) print_title(f, s, "Shards (the checks above cover only this one)");
+    if (field_object(status, "sharding")) print_title(f, s, "Shards");
     status_shard_lines(f, status);
   }
-  print_title(f, s, "What to do next");
+  for (const struct diagnosis *other = d->next; other; other = other->next) print_other_shard(f, s, other);
+  print_title(f, s, d->next ? "What to do next in this shard" : "What to do next");
   if (!d->findings->count) fputs("  Nothing.\n", f);
   print_findings(f, s, d->findings);
 }
@@ -214,9 +229,25 @@ static bool add_question(cJSON *all, const struct stop_question *q) {
 }
 
 /* @doctor version (number): The version of the JSON format, currently 1. */
+static bool add_report(cJSON *o, const struct diagnosis *d, const struct stop_question *q) {
+  return o && add_whole(o, "version", JSON_VERSION) && findings_json(o, d->findings, &d->verdict) && add_nodes(o, d) &&
+         add_doubts(o, d) && add_filling(o, d) && add_topics(o, d) && add_question(o, q);
+}
+
+/* @doctor other_shards (array): The other [shards](docs/guides/sharding.md). The top-level `verdict` covers them, and
+ *   the remaining fields do not. It is empty if there is a `question`.
+ * @doctor other_shards[].name (string): The shard's name.
+ * @doctor other_shards[].report (object): The report on its nodes, with the fields above. */
+static bool add_other_shards(cJSON *all, const struct diagnosis *d) {
+  cJSON *list = cJSON_AddArrayToObject(all, "other_shards");
+  while (list && (d = d->next)) {
+    cJSON *o = json_append_object(list);
+    if (!json_text(o, "name", d->shard) || !add_report(cJSON_AddObjectToObject(o, "report"), d, NULL)) return false;
+  }
+  return list != NULL;
+}
+
 char *doctor_json(const struct diagnosis *d, const struct stop_question *q) {
   cJSON *o = cJSON_CreateObject();
-  const bool whole = o && add_whole(o, "version", JSON_VERSION) && findings_json(o, d->findings, &d->verdict) &&
-                     add_nodes(o, d) && add_doubts(o, d) && add_filling(o, d) && add_topics(o, d) && add_question(o, q);
-  return json_finish(o, whole);
+  return json_finish(o, add_report(o, d, q) && add_other_shards(o, d));
 }

@@ -52,7 +52,7 @@ def status(node):
 
 def report(*words):
     found = doctor(*words)
-    seen["doctor"].update(f for f in fields_of(found) if f[0] != "code")
+    seen["doctor"].update((name.removeprefix("other_shards[].report."), kind) for name, kind in fields_of(found) if name != "code")
     return found
 
 
@@ -125,6 +125,7 @@ def shards_that_differ(processes):
     a, b = Shards(processes).start("a", "b")
     b.call("DW.POLICY", "SET", "PREFIX", "pay:", "priority=critical")
     eventually("the difference", lambda: status(a.primary), lambda s: s["sharding"]["shards"][1]["differences"])
+    report(a.primary.resp)
 
 
 def an_open_erasure(node):

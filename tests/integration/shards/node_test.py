@@ -131,6 +131,20 @@ def different_settings_and_a_refused_login_are_shown(processes):
     b.await_status("the new login", lambda s: s["reachable_shards"] == 2 and s["served_slots"] == 10 and not s["move"]["stalled_ms"])
 
 
+def the_doctor_checks_the_nodes_of_all_shards(processes):
+    shards = Shards(processes)
+    a, b = shards.add("a"), shards.add("b", nodes=2)
+    shards.await_agreement()
+    primary, (follower,) = b.primary, b.followers
+    (other,) = doctor(a.addresses)["other_shards"]
+    assert other["name"] == "b" and {node["address"] for node in other["report"]["nodes"] if node["answers"]} == {primary.address, follower.address}, other
+    follower.kill()
+    primary.await_followers(0)
+    says(dabbawal("doctor", a.addresses, code=6), "Shard b\nCRITICAL")
+    primary.kill()
+    says(dabbawal("doctor", a.addresses, code=None), "Shard b\n  Not checked")
+
+
 def a_removed_shard_is_polled_until_it_has_left(processes):
     shards = Shards(processes)
     a, b = shards.start("a", "b")
@@ -144,4 +158,5 @@ def a_removed_shard_is_polled_until_it_has_left(processes):
 
 
 play(bad_input_is_refused_and_changes_are_audited, a_failover_is_noticed_while_another_shard_is_frozen, news_spread_without_an_operator,
-     an_old_incarnation_learns_that_it_was_replaced, different_settings_and_a_refused_login_are_shown, a_removed_shard_is_polled_until_it_has_left)
+     an_old_incarnation_learns_that_it_was_replaced, different_settings_and_a_refused_login_are_shown, a_removed_shard_is_polled_until_it_has_left,
+     the_doctor_checks_the_nodes_of_all_shards)
