@@ -2,6 +2,7 @@
  * the same replies and the same end; never more text is kept than was asked for.
  * Input: 1 byte: size of pieces; what the server sends. */
 #include "fuzz/support/fuzz.h"
+#include "replication/cli/shards/differences.h"
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
 #include "replication/router/pubsub/pubsub_frame.h"
@@ -71,6 +72,20 @@ static void decode_changes(const uint8_t *p, size_t n) {
   resp_reader_free(&r);
 }
 
+/* A shard's users, policies, libraries or status: each setting has a hash, and a name that is safe to print. */
+static void read_settings(const uint8_t *p, size_t n) {
+  struct resp_reader r = {.text_max = n};
+  cJSON *settings = cJSON_CreateObject();
+  const cJSON *one;
+  size_t used;
+  bool complete = false;
+  if (resp_reader_feed(&r, p, n, &used, &complete) == DW_OK && complete)
+    CHECK(differences_parse_as_each_kind(&r, settings));
+  cJSON_ArrayForEach(one, settings) CHECK(strlen(one->valuestring) == 32 && !strpbrk(one->string, "\033\r\n"));
+  cJSON_Delete(settings);
+  resp_reader_free(&r);
+}
+
 /* A reply has the same end whether it arrives whole or in pieces. */
 static void scan(enum reply_dialect dialect, const uint8_t *p, size_t n, size_t piece) {
   const struct reply_limits limits = {.dialect = dialect, .line_bytes = 256, .length = 1u << 20, .reply_bytes = 4096};
@@ -128,6 +143,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct buf whole = {0}, pieces = {0};
   if (size) convert(p, size, piece % 2 ? RESP2 : RESP3);
   decode_changes(p, size);
+  read_settings(p, size);
   const struct error_reply error = error_reply_parse(p, size);
   CHECK(error.in_doubt ? memmem(p, size, "INDOUBT", 7) != NULL : error.lsn == 0);
   CHECK(error.rc != DW_OK);

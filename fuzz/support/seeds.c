@@ -535,6 +535,10 @@ static const char *const reply_rows[][2] = {
     {"feed", "\1*2\r\n*18\r\n+kind\r\n+element\r\n+db\r\n:1\r\n+key\r\n+k\r\n+type\r\n+stream\r\n+id\r\n+1-2\r\n"
              "+score\r\n+inf\r\n+removed\r\n:1\r\n+field_count\r\n:1\r\n+fields\r\n*2\r\n+f\r\n+v\r\n"
              "*8\r\n+kind\r\n+commit\r\n+op\r\n+set\r\n+node\r\n+7\r\n+position\r\n+0\r\n"},
+    {"users", "\1*2\r\n+user ann on #12 #34 ~*\r\n+user \033bob #\r\n"},
+    {"libraries", "\1*1\r\n*4\r\n+library_name\r\n+lib\r\n+library_code\r\n+#!lua\r\n"},
+    {"policies", "\1+[{\"kind\":\"prefix\",\"name\":\"p\",\"unprotected\":true}]\r\n"},
+    {"residency", "\1+{\"rules\":[{\"prefix\":\"p\",\"regions\":\"eu\"}],\"encryption_key\":\"1\"}\r\n"},
     {"kinds", "\1+OK\r\n-ERR no\r\n:42\r\n$5\r\nhello\r\n$-1\r\n$0\r\n\r\n*-1\r\n*0\r\n"},
     {"nested", "\2*2\r\n*2\r\n:1\r\n$1\r\nx\r\n*1\r\n+y\r\n+after\r\n"},
     {"lies", "\3$536870912\r\nx"},

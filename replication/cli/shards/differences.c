@@ -112,6 +112,12 @@ static const struct kind {
              {"residency rule", WORDS("DW.RESIDENCY", "LIST"), take_residency},
              {"encryption", WORDS("DW.STATUS"), take_encryption}};
 
+bool differences_parse_as_each_kind(const struct resp_reader *reply, cJSON *settings) {
+  bool ok = true;
+  for (size_t i = 0; ok && i < sizeof kinds / sizeof *kinds; i++) ok = kinds[i].take(reply, settings);
+  return ok;
+}
+
 static int read_settings(const char *address, const struct kind *kind, cJSON *settings) {
   struct resp_client *client = NULL;
   const struct resp_reader *reply;

@@ -12,4 +12,9 @@
  * list that a shard does not give is also an element, with an empty name. */
 cJSON *differences_find(const struct deployment *, const struct deployed_shard *extra);
 
+/* For the fuzzer. Adds the settings that each parser finds in a shard's reply, as a hash by a printable name. Returns
+ * false if memory runs out. */
+struct resp_reader;
+bool differences_parse_as_each_kind(const struct resp_reader *, cJSON *settings);
+
 #endif
