@@ -112,7 +112,8 @@ void node_open(struct cluster_node *n) {
   dw_status s;
   node_status(n, &s);
   n->port = s.listen_port;
-  if (n->port) snprintf(n->listen, sizeof n->listen, "127.0.0.1:%u", n->port); /* the same one next time */
+  /* While the node is closed, any socket can take a port that the kernel has chosen. */
+  ck_assert_msg(!n->port || !strstr(n->listen, ":0"), "node %d needs a port from test_pick_port", n->number);
 }
 
 void node_close(struct cluster_node *n) {

@@ -27,7 +27,6 @@ static void setup(void) {
     n->opt.archive_ms = 50;
   }
   p->opt.archive = url;
-  snprintf(other->listen, sizeof other->listen, "127.0.0.1:0");
   other->opt.listen = other->listen;
   node_open(p), node_open(away), node_open(other);
   left_at = node_fill(p, 0, 100, 100);

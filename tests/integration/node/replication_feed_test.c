@@ -57,7 +57,7 @@ static void expect_dropped(dw_lsn from, dw_lsn to, dw_position *resume) {
 START_TEST(a_reader_is_told_which_commits_a_failover_has_dropped) {
   const dw_change *c;
   dw_position resume;
-  second->opt.listen = "127.0.0.1:0";
+  second->opt.listen = second->listen;
   node_open(first);
   node_follow(second, first);
   node_open(second);

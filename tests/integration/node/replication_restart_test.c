@@ -485,7 +485,7 @@ START_TEST(a_port_in_use_is_an_error_of_opening_that_names_the_address) {
   snprintf(other->listen, sizeof other->listen, "127.0.0.1:%u", p->port);
   ck_assert_int_eq(node_try_open(other), DW_IO);
   ck_assert_msg(strstr(dw_last_error(), other->listen) != NULL, "message is '%s'", dw_last_error());
-  snprintf(other->listen, sizeof other->listen, "127.0.0.1:0");
+  other->opt.listen = "127.0.0.1:0";
   node_open(other);
 }
 END_TEST
@@ -508,8 +508,7 @@ END_TEST
 
 START_TEST(it_listens_on_ipv6_names_and_wildcards) {
   static const char *const addresses[] = {"[::1]:0", "localhost:0", ":0", "*:0", "0.0.0.0:0"};
-  snprintf(p->listen, sizeof p->listen, "%s", addresses[_i]);
-  p->opt.listen = p->listen;
+  p->opt.listen = addresses[_i];
   node_open(p);
   char dial_to[64];
   snprintf(dial_to, sizeof dial_to, _i == 0 ? "[::1]:%u" : "localhost:%u", p->port);

@@ -113,7 +113,7 @@ END_TEST
 
 static struct resp_server *serve_follower(int i) {
   struct resp_server *s = NULL;
-  cluster.node[i].opt.listen = "127.0.0.1:0";
+  cluster.node[i].opt.listen = cluster.node[i].listen;
   node_follow(&cluster.node[i], &cluster.node[i - 1]);
   node_open(&cluster.node[i]);
   await_streaming(&cluster.node[i - 1], 1);
