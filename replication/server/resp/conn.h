@@ -178,6 +178,7 @@ struct conn_command {
 struct conn_cluster {
   struct used_slots used; /* by the command that is being dispatched or answered */
   bool reads_here;        /* the client has sent READONLY or DW.READ, so a follower serves its reads */
+  bool is_cluster_client; /* it has sent READONLY or READWRITE, as only cluster clients do */
   bool asked_role;        /* it has sent ROLE, as Sentinel clients do */
   bool waits;             /* the command waits for its slot, or for a primary */
   uint64_t wait_until_ns;

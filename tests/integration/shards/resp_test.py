@@ -81,11 +81,13 @@ def redirects(processes):
             _, value, refusal = replies(c, greeting, f"GET {LOW}", f"SET {LOW} 1")
             assert value == "4" and refusal.startswith("READONLY "), (greeting, value, refusal)
 
-    with primary.connect() as waiting:
+    with primary.connect() as waiting, primary.connect() as staying:
+        staying.call("READONLY")
         waiting.send(f"BLPOP {OTHER_LOW} 0")
         await_("the blocked client", lambda: blocked(primary))
         dabbawal("switchover", primary.address, follower.address, *patiently(follower))
         assert waiting.raw().startswith(b"-MOVED 6 ")
+        assert staying.ask("SET", LOW, 1) == moved(LOW, follower) and staying.call("PING") == "PONG"
     assert primary.ask("SET", LOW, 1) == moved(LOW, follower)
     for node in primary, follower:
         assert node.call("CLUSTER", "SLOTS")[0][2] == [HOST, follower.resp, follower.call("CLUSTER", "MYID"), []]

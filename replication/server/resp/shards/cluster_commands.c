@@ -236,6 +236,7 @@ static enum handled cmd_asking(struct conn *c, const struct cmd *cmd) {
 static enum handled cmd_read_mode(struct conn *c, const struct cmd *cmd) {
   if (!shard_in_use(c->s->e)) return conn_error(c, NOT_A_SHARD);
   c->cluster.reads_here = cmd_is(cmd, 0, "readonly");
+  c->cluster.is_cluster_client = true;
   return reply_ok(c, cmd);
 }
 
