@@ -274,34 +274,3 @@ int deployment_check_complete(const struct deployment *d) {
   return unserved ? dw_fail(DW_CONFLICT, "no shard serves %u of the slots now; see dabbawal shard status", unserved)
                   : DW_OK;
 }
-
-int deployment_check_settled(const struct deployment *d) {
-  const int rc = deployment_check_complete(d);
-  for (const struct deployed_shard *s = d->shards; rc == DW_OK && s < d->shards + d->count; s++) {
-    bool is_moving = s->map->import.phase != IMPORT_NONE;
-    for (unsigned slot = 0; slot < SLOT_COUNT; slot++) is_moving |= s->map->slots[slot].is_wanted;
-    if (is_moving)
-      return dw_fail(DW_CONFLICT, "slots are moving to shard %s; wait for the move, or cancel it", s->entry.name);
-  }
-  return rc;
-}
-
-static bool shard_changed(const struct deployed_shard *a, const struct deployed_shard *b) {
-  if (!a->map || !b->map || strcmp(a->entry.name, b->entry.name) != 0 || a->is_confirmed != b->is_confirmed ||
-      a->entry.incarnation != b->entry.incarnation || a->map->import.attempt != b->map->import.attempt ||
-      (a->map->import.phase == IMPORT_NONE) != (b->map->import.phase == IMPORT_NONE))
-    return true;
-  for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
-    const struct slot *x = &a->map->slots[slot], *y = &b->map->slots[slot];
-    if ((x->state == SLOT_OWNED) != (y->state == SLOT_OWNED)) return true;
-    if (x->state == SLOT_OWNED && x->generation != y->generation) return true;
-  }
-  return false;
-}
-
-bool deployment_changed(const struct deployment *before, const struct deployment *after) {
-  if (before->count != after->count || before->removed != after->removed) return true;
-  for (size_t i = 0; i < before->count; i++)
-    if (shard_changed(&before->shards[i], &after->shards[i])) return true;
-  return false;
-}

@@ -48,11 +48,6 @@ int deployment_check_reachable(const struct deployment *); /* the error of the f
 int deployment_check_confirmed(const struct deployment *); /* also requires that all are confirmed (DW_INVALID) */
 /* Also requires that each slot is served (DW_CONFLICT). */
 int deployment_check_complete(const struct deployment *);
-/* Also requires that no move is planned or in progress (DW_CONFLICT). */
-int deployment_check_settled(const struct deployment *);
-/* Returns true if a shard was added, removed or replaced, a slot has changed its owner, or an attempt to import slots
- * has begun or ended between two looks. It also returns true if a shard was unreachable in either. */
-bool deployment_changed(const struct deployment *before, const struct deployment *after);
 
 /* ---- one cluster ------------------------------------------------------------------------------------- */
 
