@@ -140,7 +140,7 @@ def the_doctor_checks_the_nodes_of_all_shards(processes):
     assert other["name"] == "b" and {node["address"] for node in other["report"]["nodes"] if node["answers"]} == {primary.address, follower.address}, other
     follower.kill()
     primary.await_followers(0)
-    says(dabbawal("doctor", a.addresses, code=6), "Shard b\nCRITICAL")
+    says(dabbawal("doctor", a.addresses, "--timeout", "20s", code=6), "Shard b\nCRITICAL")
     primary.kill()
     says(dabbawal("doctor", a.addresses, code=None), "Shard b\n  Not checked")
 
