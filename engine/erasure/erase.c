@@ -322,7 +322,7 @@ static int delete_keys(struct request *q) {
   struct cleanup *c = &q->deletes;
   int rc = dw_snapshot_create(c->e, &(dw_read_options){.consistency = DW_STRONG}, &c->snapshot);
   if (rc == DW_OK) rc = delete_in_all_databases(q, q->name);
-  if (rc == DW_OK && !q->prefix) rc = delete_restore_copies(q);
+  if (rc == DW_OK && !q->prefix && q->name.n) rc = delete_restore_copies(q);
   q->scanned = dw_snapshot_point(c->snapshot);
   q->passes++;
   dw_snapshot_destroy(c->snapshot);
@@ -417,6 +417,7 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   int rc = q->shard_only ? DW_OK : erasure_check_only_shard(e);
   if (rc == DW_OK) rc = cipher_load();
   if (rc == DW_OK) rc = env->ops->random(env, &q->record.id, sizeof q->record.id);
+  if (!q->name.n) memcpy(q->record.id.b + 8, PURGE_ID_SUFFIX, 8);
   if (rc == DW_OK) rc = env->ops->random(env, q->record.secret, sizeof q->record.secret);
   if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);
   if (rc == DW_OK) rc = engine_format_ahead(e, true);
@@ -438,6 +439,14 @@ static int explain_outcome(int rc, const struct request *q) {
   else
     dw_fail_prefix(rc, "the erasure was not recorded, but some of its keys may be deleted");
   return dw_fail_in_doubt(rc, q->commit.lsn);
+}
+
+int erasure_purge_files(dw_engine *e) {
+  struct request q = {.deletes = {.e = e, .decide = decide_key},
+                      .name = {(const uint8_t *)"", 0},
+                      .shard_only = true,
+                      .record = {.stage = ERASURE_DELETED}};
+  return erase(e, NULL, &q);
 }
 
 int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {

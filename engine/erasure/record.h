@@ -57,6 +57,12 @@ struct erasure {
   } peers[ERASURE_MAX_CLUSTERS];
 };
 
+/* The id of an erasure that only purges files ends with these bytes. It names no key, so a restore ignores it. */
+#define PURGE_ID_SUFFIX "no keys."
+static inline bool erasure_id_is_purge(const struct hash128 *id) {
+  return memcmp(id->b + 8, PURGE_ID_SUFFIX, 8) == 0;
+}
+
 size_t erasure_encode(const struct erasure *, uint8_t out[ERASURE_RECORD_MAX_BYTES]);
 int erasure_decode(const void *, size_t n, struct erasure *); /* Errors: DW_CORRUPT, DW_UNSUPPORTED */
 

@@ -51,7 +51,6 @@ void shard_unlisten(dw_engine *e, struct shard_listener *l) {
 
 /* ---- the system record ------------------------------------------------------------------------------- */
 
-/* `is_confirmed` says here only that the entry names this cluster id. The gap can change at any time. */
 /* Readers take no lock, so the blocks stay until the engine closes. A returning range of slots usually takes one
  * period. */
 #define BLOCK_PERIODS ((size_t)2 * SLOT_COUNT)
@@ -75,6 +74,7 @@ static bool reserve_periods(struct shard *s) {
   return has_room || b;
 }
 
+/* `is_confirmed` says here only that the entry names this cluster id. The gap can change at any time. */
 static int decode(const struct record_search *search, const char *value, size_t n, void **decoded) {
   struct shard *s = shard_of(search->engine);
   struct live_slot *slots = s->slots ? NULL : calloc(SLOT_COUNT, sizeof *slots), *none = NULL;
@@ -125,15 +125,14 @@ static struct slot_changes install_slots(dw_engine *e, const struct shard_map *m
   return changes;
 }
 
-static void install(dw_engine *e, const void *decoded) {
+/* Requires `mu`. */
+static void take_effect(dw_engine *e, const struct shard_map *m) {
   struct shard *s = shard_of(e);
-  const struct shard_map *m = decoded;
-  if (m && !m->count) m = NULL;
-  if (!m && !s->in_use) return;
-  pthread_mutex_lock(&s->mu);
   s->map = m;
+  if (!m || strcmp(s->heard.name, m->shards[m->self].name) != 0) s->heard = (struct shard_entry){0};
+  s->is_replaced = m && shard_entry_replaces(&s->heard, &m->shards[m->self]);
   if (m) {
-    const uint64_t gap = m->is_confirmed ? m->shards[m->self].history.gap_epoch : UINT64_MAX;
+    const uint64_t gap = m->is_confirmed && !s->is_replaced ? m->shards[m->self].history.gap_epoch : UINT64_MAX;
     const bool has_other_gap = s->confirmed_gap != gap;
     const bool loses_all = !s->in_use || (gap == UINT64_MAX && has_other_gap);
     if (gap == UINT64_MAX) s->confirmed_gap = gap;
@@ -150,6 +149,28 @@ static void install(dw_engine *e, const void *decoded) {
   key_guard_set(e, m ? &shard_guard : NULL);
   s->changes++;
   for (const struct shard_listener *l = s->listeners; l; l = l->next) l->changed(l->arg);
+}
+
+static void install(dw_engine *e, const void *decoded) {
+  struct shard *s = shard_of(e);
+  const struct shard_map *m = decoded;
+  if (m && !m->count) m = NULL;
+  if (!m && !s->in_use) return;
+  pthread_mutex_lock(&s->mu);
+  take_effect(e, m);
+  pthread_mutex_unlock(&s->mu);
+}
+
+void shard_notice_map(dw_engine *e, const struct shard_map *other) {
+  struct shard *s = shard_of(e);
+  pthread_mutex_lock(&s->mu);
+  const struct shard_map *m = s->map;
+  const bool is_ours = m && hash128_eq(&m->deployment, &other->deployment);
+  const int i = is_ours ? shard_map_find(other, m->shards[m->self].name) : -1;
+  if (i >= 0 && !s->is_replaced && shard_entry_replaces(&other->shards[i], &m->shards[m->self])) {
+    s->heard = other->shards[i];
+    take_effect(e, m);
+  }
   pthread_mutex_unlock(&s->mu);
 }
 

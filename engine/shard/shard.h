@@ -35,6 +35,7 @@ enum slot_service shard_slot_service(dw_engine *, uint16_t slot); /* SLOT_SERVED
 
 /* ---- the map ----------------------------------------------------------------------------------------- */
 
+struct shard_history shard_own_history(dw_engine *); /* takes the commit mutex */
 /* Copies the newest map in this node's log, which may be uncommitted. It is the one for redirecting clients. Takes a
  * short lock. `count` is 0 if the cluster is not a shard. */
 void shard_map_copy(dw_engine *, struct shard_map *out);
@@ -42,11 +43,16 @@ void shard_map_copy(dw_engine *, struct shard_map *out);
  * DW_NOT_FOUND. */
 int shard_map_read(dw_engine *, struct shard_map *out);
 
+/* If another shard's map shows that this cluster has been replaced, or removed by force, this node stops serving at
+ * once. It needs no commit, so it also works on a follower, but it lasts only until the engine closes. */
+void shard_notice_map(dw_engine *, const struct shard_map *other);
+
 /* Commits a step on the primary, and blocks until no failover can lose it. SHARD_LEARN and SHARD_ANNOUNCE wait for that
  * only with `force`, and SHARD_RESOLVE and SHARD_CLEANED never do, because they can be repeated. `lsn` may be NULL, and
  * is 0 if nothing was written. It has the errors of shard_map_step and of dw_write, and DW_UNSUPPORTED until all nodes
  * support sharding. SHARD_INIT and SHARD_JOIN also return DW_INVALID for data or settings that a shard cannot have. */
 int shard_change(dw_engine *, const struct shard_step *, dw_lsn *lsn);
+uint64_t shard_primary_epoch(dw_engine *); /* for the `epoch` of a step; 0 unless this node is an unfenced primary */
 /* Syncs the log, and waits until no failover can lose what is applied now. Has the errors of failover_safety_await. */
 int shard_await_safety(dw_engine *);
 /* The decide function of shard_change. Its argument is the struct shard_step. */

@@ -16,6 +16,12 @@ struct shard_history shard_own_history(dw_engine *e) {
   return (struct shard_history){engine_cluster_id(e), history_gap_epoch(e)};
 }
 
+uint64_t shard_primary_epoch(dw_engine *e) {
+  struct engine_positions now;
+  engine_positions(e, &now);
+  return now.role == DW_PRIMARY && !now.fenced ? now.epoch : 0;
+}
+
 static int see_applied(void *map, const char *value, size_t n) {
   return shard_map_decode(value, n, map);
 }
@@ -25,7 +31,7 @@ int shard_map_read(dw_engine *e, struct shard_map *m) {
   const int rc = engine_look(e, NULL, NS_CLUSTER, SHARD_MAP_KEY, strlen(SHARD_MAP_KEY), see_applied, m);
   if (rc) return rc == DW_NOT_FOUND ? shard_map_decode("", 0, m) : rc;
   const dw_lsn archived = engine_archived_lsn(e);
-  m->is_confirmed = shard_map_names(m, shard_own_history(e)) && !history_unverified(e);
+  m->is_confirmed = shard_map_names(m, shard_own_history(e)) && !history_unverified(e) && !shard_of(e)->is_replaced;
   m->is_archived = archived >= m->last_gain || !(archived || engine_options(e)->archive);
   return DW_OK;
 }

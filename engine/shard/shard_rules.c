@@ -89,6 +89,10 @@ static bool is_newer(const struct shard_entry *a, const struct shard_entry *b) {
   return strcmp(a->addresses, b->addresses) > 0;
 }
 
+bool shard_entry_replaces(const struct shard_entry *a, const struct shard_entry *b) {
+  return is_newer(a, b) && !shard_history_equal(a->history, b->history);
+}
+
 static int add_entry(struct shard_map *m, const char *name) {
   if (m->count == MAX_SHARDS) {
     (void)dw_fail(DW_INVALID, "a deployment can have %u shard names; use the name of a removed shard", MAX_SHARDS);
@@ -126,7 +130,7 @@ static const struct shard_map *map_from(const struct change *c, int shard) {
 }
 
 static int require_all_maps(const struct change *c) {
-  for (int i = 0; !c->step->force && i < c->map->count; i++)
+  for (int i = 0; i < c->map->count; i++)
     if (i != c->map->self && !c->map->shards[i].is_removed && !map_from(c, i))
       return dw_fail(DW_CONFLICT, "the shard %s has not answered, and it may have a newer generation of a slot",
                      c->map->shards[i].name);
@@ -277,7 +281,7 @@ static int confirm(const struct change *c) {
   EACH_OTHER(other, c) {
     const int i = shard_map_find(other, own->name);
     const bool knows = i >= 0 && other->shards[i].incarnation == own->incarnation;
-    if (!knows && !c->step->force && is_current(c->map, other) && !other->shards[other->self].is_removed)
+    if (!knows && is_current(c->map, other) && !other->shards[other->self].is_removed)
       return dw_fail(DW_CONFLICT, "the shard %s has not stored the new entry of %s yet", name_of(other), own->name);
     take_newer_slots(c, other);
   }
@@ -330,7 +334,8 @@ static int announce(const struct change *c) {
   return set_addresses(c);
 }
 
-/* Only forced claims can give two shards one generation. The name then decides.
+/* Only claims can give two shards one generation: two at the same time, or one with an older release's FORCE. The name
+ * then decides.
  *
  * An unconfirmed shard notes only where to redirect clients. It may be a copy that an operator wants to read, or one of
  * a restored deployment whose originals still run. */

@@ -16,11 +16,11 @@ enum shard_step_kind {
   SHARD_REMOVE,  /* marks itself as removed; it must have no slots, no copies and no plan */
   SHARD_LEAVE,   /* force: becomes an ordinary cluster. Without force, it must be removed or the only shard */
   SHARD_REPLACE, /* addresses, others: an unconfirmed history takes over its name, and becomes pending */
-  /* others, force: a pending shard gives up the slots of which another map has a newer generation, and serves the rest.
-   * Without force, `others` must have a map from each shard that is not removed, and each must know the new entry. */
+  /* others: a pending shard gives up the slots of which another map has a newer generation, and serves the rest.
+   * `others` must have a map from each shard that is not removed, and each must know the new entry. */
   SHARD_CONFIRM,
-  /* slots, others, force: becomes the owner of slots that no shard serves, with the keys that it has retained. Without
-   * force, `others` must have a map from each shard that is not removed. */
+  /* slots, others: becomes the owner of slots that no shard serves, with the keys that it has retained. `others` must
+   * have a map from each shard that is not removed. */
   SHARD_CLAIM,
 
   /* The steps of the background services. */
@@ -52,5 +52,7 @@ struct shard_step {
 /* Applies the step of the commit at `lsn`. After an error the map may be partly changed. Errors: DW_INVALID (the step
  * is not possible, and the message says why), DW_CONFLICT (it may be possible later). */
 int shard_map_step(struct shard_map *, const struct shard_step *, struct shard_history, dw_lsn lsn);
+/* Returns true if the first version of an entry takes the name away from the history of the second. */
+bool shard_entry_replaces(const struct shard_entry *, const struct shard_entry *);
 
 #endif

@@ -49,8 +49,11 @@ struct shard {
   _Atomic dw_lsn import_attempt; /* 0 without an import */
   _Atomic uint8_t import_phase;
 
-  pthread_mutex_t mu; /* guards the next three */
+  atomic_bool is_replaced; /* `heard` replaces the map's own entry */
+
+  pthread_mutex_t mu; /* guards the next four */
   const struct shard_map *map;
+  struct shard_entry heard; /* from shard_notice_map, or zero */
   struct shard_listener *listeners;
   struct period_block *periods; /* the newest block; private to shard.c */
 
@@ -81,7 +84,6 @@ void freeze_end(struct write_view *); /* lets the waiting writes go on */
 /* Reads the newest map in the log. The caller frees *out, also after an error. Has the errors of write_view_get. */
 int shard_map_in_log(struct write_view *, struct shard_map **out);
 int shard_map_put(struct write_view *, const struct shard_map *, dw_batch *out); /* also ends the group */
-struct shard_history shard_own_history(dw_engine *);                             /* takes the commit mutex */
 /* Like conditional_write, but also waits until no failover can lose the commit. */
 int shard_commit_safely(dw_engine *, const struct conditional_write *, dw_lsn *lsn);
 

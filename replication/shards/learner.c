@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "engine/core/access.h"
-#include "engine/role/history.h"
 #include "engine/shard/shard.h"
 #include "replication/shards/mover.h"
 #include "replication/shards/peers_state.h"
@@ -37,8 +36,7 @@ static int commit_if_new(struct learner *l, const struct shard_step *step) {
   shard_map_copy(e, l->own);
   if (!l->own->count || !engine_is_primary(e)) return DW_OK;
   memcpy(l->trial, l->own, sizeof *l->own);
-  const struct shard_history history = {engine_cluster_id(e), history_gap_epoch(e)};
-  const int rc = shard_map_step(l->trial, step, history, engine_commit_lsn(e) + 1);
+  const int rc = shard_map_step(l->trial, step, shard_own_history(e), engine_commit_lsn(e) + 1);
   if (rc || memcmp((const uint8_t *)l->trial, (const uint8_t *)l->own, sizeof *l->own) == 0) return rc;
   if (shard_change(e, step, NULL) == DW_OK) {
     if (shard_changes(e) == l->known_changes + 1) l->known_changes++;

@@ -53,12 +53,6 @@ struct run {
   struct buf arguments[3];
 };
 
-static uint64_t primary_epoch(dw_engine *e) {
-  struct engine_positions now;
-  engine_positions(e, &now);
-  return now.role == DW_PRIMARY && !now.fenced ? now.epoch : 0;
-}
-
 static void publish(const struct run *r) {
   pthread_mutex_lock(&r->mover->mu);
   r->mover->progress = r->progress;
@@ -298,7 +292,7 @@ static void serve_epoch(struct run *r) {
   do {
     int rc = refresh_map(r, &changes, &changed_lsn);
     action = rc ? MOVE_WAIT : move_next(&r->machine, &r->map, r->epoch);
-    if (!r->machine.has_export) remote_disconnect(&r->source.remote);
+    if (!r->machine.has_export) remote_disconnect(&r->source.remote); /* the map may have ended the attempt */
     r->progress.stage = stage_name(r, action);
     publish(r);
     if (rc == DW_OK) rc = carry_out(r, action);
@@ -306,9 +300,9 @@ static void serve_epoch(struct run *r) {
     if (rc && !r->machine.has_export) r->source.remote.turn++; /* another node may be the source's primary by now */
     note_result(r, action, rc);
     move_done(&r->machine, action, rc, in_doubt);
-    if (!r->machine.has_export) remote_disconnect(&r->source.remote);
+    if (!r->machine.has_export) remote_disconnect(&r->source.remote); /* ends the source's freeze before the pause */
     publish(r);
-  } while (pause_after(r, action) && primary_epoch(r->e) == r->epoch);
+  } while (pause_after(r, action) && shard_primary_epoch(r->e) == r->epoch);
 }
 
 static void run_epoch(struct shard_mover *mover, uint64_t epoch) {
@@ -332,7 +326,7 @@ static void run_thread(void *arg) {
   struct shard_mover *mover = arg;
   do {
     if (mover->wake_fd < 0) mover->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    const uint64_t epoch = mover->wake_fd < 0 || mover->stopping ? 0 : primary_epoch(mover->e);
+    const uint64_t epoch = mover->wake_fd < 0 || mover->stopping ? 0 : shard_primary_epoch(mover->e);
     if (epoch) run_epoch(mover, epoch);
   } while (service_sleep(&mover->thread, IDLE_NS / 4));
 }

@@ -30,6 +30,10 @@ struct pollfd node_poll_descriptor(const struct node_poll *p) {
   return (struct pollfd){.fd = p->socket.io.fd, .events = POLLIN | (connection_can_send(&p->socket.io) ? POLLOUT : 0)};
 }
 
+bool node_poll_has_finished(const struct node_poll *p) {
+  return p->result->state != POLL_PENDING && p->awaits != AWAITS_MAP;
+}
+
 static void note_failure(struct node_poll *p, struct poll_step *s, const char *why) {
   p->result->state = POLL_FAILED;
   snprintf(p->result->error, sizeof p->result->error, "%s", why);
@@ -79,8 +83,8 @@ static int take_report(struct node_poll *p, struct poll_step *s, const struct sc
   p->failures = 0;
   s->has_news = true;
   const bool has_new_entries = r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash;
-  if ((!has_new_entries && r.hashes.slots == p->fetched.slots) ||
-      s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP))
+  const bool has_new_slots = s->needs_slots && r.hashes.slots != p->fetched.slots;
+  if ((!has_new_entries && !has_new_slots) || s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP))
     return DW_OK;
   p->awaits = AWAITS_MAP;
   p->fetched = r.hashes;

@@ -30,6 +30,7 @@ struct poll_step {
   uint64_t now_ms;
   uint64_t round_ms; /* a node that was last asked before this time is asked again */
   enum { FETCH_NO_MAP, FETCH_PRIMARYS_MAP, FETCH_ANY_MAP } fetch;
+  bool needs_slots; /* if not, a map is fetched only for its entries */
 
   bool has_news;      /* set if the result has been written */
   struct buf new_map; /* set if a map has arrived; the caller frees it */
@@ -38,6 +39,7 @@ struct poll_step {
 /* `has_events` says whether poll() has reported the descriptor. */
 void node_poll_step(struct node_poll *, struct poll_step *, bool has_events);
 struct pollfd node_poll_descriptor(const struct node_poll *); /* its fd is -1 if there is nothing to wait for */
+bool node_poll_has_finished(const struct node_poll *);        /* its first poll, with the map if it needs that */
 void node_poll_close(struct node_poll *);                     /* a later step connects again */
 
 #endif

@@ -9,11 +9,20 @@
 #include "engine/shard/shard.h"
 #include "replication/shards/peers_state.h"
 #include "replication/util/node_services.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
+
+#define FIRST_POLLS_MS 3000u /* the longest delay of a start by shards that are silent */
 
 struct shard_peers *shard_peers_of(const dw_engine *e) {
   const struct node_services *services = engine_services(e);
   return services ? services->shard_peers : NULL;
+}
+
+/* The cluster may have been replaced while this node was down. */
+static void await_first_polls(struct shard_peers *p) {
+  const uint64_t until_ms = monotonic_ms() + FIRST_POLLS_MS;
+  while (!atomic_load(&p->has_polled_all) && monotonic_ms() < until_ms) sleep_ms(1);
 }
 
 int shard_peers_create(dw_engine *e) {
@@ -26,6 +35,7 @@ int shard_peers_create(dw_engine *e) {
   service_init(&p->learner, engine_env(e));
   engine_services(e)->shard_peers = p;
   shard_peers_check(e);
+  if (shard_in_use(e)) await_first_polls(p);
   return DW_OK;
 }
 

@@ -32,6 +32,7 @@ struct watched_shard {
 struct poller {
   struct shard_peers *shared;
   struct shard_map *map;
+  struct shard_map fetched;
   uint64_t map_changes, entries_hash;
   struct shard_login login;
   struct watched_shard *shards; /* as many as the map has */
@@ -258,7 +259,9 @@ static void look_at_own_shard(struct poller *p) {
 
 /* ---- polling --------------------------------------------------------------------------------------- */
 
-static void pass_to_learner(struct shard_peers *shared, struct node_poll *poll, struct buf *map) {
+static void take_map(struct poller *p, struct node_poll *poll, struct buf *map) {
+  struct shard_peers *shared = p->shared;
+  if (shard_map_decode(map->data, map->len, &p->fetched) == DW_OK) shard_notice_map(shared->e, &p->fetched);
   pthread_mutex_lock(&shared->mu);
   const bool fits = shared->inbox_n < INBOX_MAPS;
   if (fits) shared->inbox[shared->inbox_n++] = *map;
@@ -280,8 +283,9 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
                            .entry = &w->entry,
                            .entries_hash = p->entries_hash,
                            .now_ms = p->now_ms,
-                           .round_ms = is_missed ? p->tick_ms : p->round_ms};
-  if (p->is_primary && !is_own) step.fetch = w->state.view.is_reachable ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP;
+                           .round_ms = is_missed ? p->tick_ms : p->round_ms,
+                           .needs_slots = p->is_primary};
+  if (!is_own) step.fetch = w->state.view.is_reachable ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP;
   for (size_t i = 0; i < w->count; i++) {
     struct node_poll *poll = &w->polls[i];
     if (refetch) poll->fetched = (struct map_hashes){0};
@@ -291,10 +295,17 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
       node_poll_close(poll);
       poll->result->state = POLL_PENDING;
     }
-    if (step.new_map.data) pass_to_learner(p->shared, poll, &step.new_map);
+    if (step.new_map.data) take_map(p, poll, &step.new_map);
     fds[i] = node_poll_descriptor(poll);
   }
   if (step.has_news && !is_own) update_view(p, index);
+}
+
+static bool has_polled_all(const struct poller *p) {
+  for (size_t i = 0; i < p->count; i++)
+    for (size_t k = 0; i != p->map->self && !p->shards[i].entry.is_removed && k < p->shards[i].count; k++)
+      if (!node_poll_has_finished(&p->shards[i].polls[k])) return false;
+  return true;
 }
 
 /* Returns the milliseconds until the next tick. */
@@ -313,6 +324,7 @@ static uint64_t pump(struct poller *p) {
   }
   const bool refetch = atomic_exchange(&shared->refetch, false);
   for (size_t i = 0, at = 1; i < p->count; at += p->shards[i++].count) poll_shard(p, i, p->fds + at, refetch);
+  if (!atomic_load(&shared->has_polled_all) && has_polled_all(p)) atomic_store(&shared->has_polled_all, true);
   return atomic_load(&shared->poll_wanted) ? EXTRA_ROUND_MS : p->tick_ms + TICK_MS - p->now_ms;
 }
 

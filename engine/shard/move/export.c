@@ -9,12 +9,6 @@
 
 #define LOG_BYTES (8u << 20) /* are read for one batch, however little of them it takes */
 
-static uint64_t primary_epoch(dw_engine *e) {
-  struct engine_positions now;
-  engine_positions(e, &now);
-  return now.role == DW_PRIMARY && !now.fenced ? now.epoch : 0;
-}
-
 int export_check(const struct slot_export *x, uint64_t epoch) {
   if (!epoch || epoch != x->epoch) return dw_fail(DW_READ_ONLY, "this node is not the primary that began the copy");
   return shard_of(x->e)->restarts == x->restarts ? DW_OK : shard_fail_spoiled();
@@ -91,7 +85,7 @@ int export_open(dw_engine *e, const struct export_request *request, struct slot_
   if (!x) return dw_fail_nomem(sizeof *x);
   x->e = x->log.engine = e;
   x->id = ++shard_of(e)->export_ids;
-  x->epoch = primary_epoch(e);
+  x->epoch = shard_primary_epoch(e);
   x->restarts = shard_of(e)->restarts;
   x->target = request->target->shards[request->target->self];
   x->translator.source_tag = engine_value_tag(e);
@@ -206,7 +200,7 @@ int export_read(struct slot_export *x, dw_lsn attempt, size_t bytes, struct buf 
     return dw_fail(DW_INVALID, "the attempt or the size of the batch is invalid");
   if (t->out.body.cap > 4 * MOVE_BATCH_BYTES) buf_free(&t->out.body);
   t->out.body.len = t->out.ops = 0;
-  int rc = export_check(x, primary_epoch(x->e));
+  int rc = export_check(x, shard_primary_epoch(x->e));
   if (rc == DW_OK) rc = fill(x, bytes, &batch.stage);
   if (rc == DW_OK) rc = check_new_map(x);
   if (rc == DW_OK) rc = move_terms_check(x->e, buf_slice(&x->terms), x->snapshot_lsn);

@@ -19,6 +19,7 @@
 #include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archive_keys.h"
 #include "replication/archive/log/reading/reader.h"
+#include "replication/archive/log/removed_shards.h"
 #include "replication/archive/log/unreadable.h"
 #include "wal/base/minmax.h"
 #include "wal/base/rfc3339.h"
@@ -305,24 +306,48 @@ static void say_prepared(struct run *r, const struct buf *ids) {
   if (count > named) say(r, "`dabbawal prepared list` shows the other %zu", count - named);
 }
 
-struct listing {
-  struct bucket *bucket;
+struct other_erasures {
+  struct run *run;
+  struct restore_point point;
+  struct erasure_set *later;
   struct buf *names;
 };
 
-static int list_erasures(void *arg, const struct hash128 *cluster) {
-  const struct listing *l = arg;
-  return archive_erasures_list(l->bucket, cluster, l->names);
+/* A shard purges its files when it is removed, so its later data is not the deployment's. Each shard has its own data
+ * keys; without them, each of its erasures gets a warning. */
+static int load_shards_erasures(const struct other_erasures *x, const struct hash128 *shard) {
+  const struct run *r = x->run;
+  struct key_ring *keys = NULL;
+  uint64_t removed_ms;
+  int rc = archive_erasures_last_purge(r->bucket, &r->opt->cluster, r->keys, &removed_ms);
+  if (rc || (removed_ms && removed_ms < x->point.time_ms)) return rc;
+  rc = key_ring_open(r->env, NULL, false, r->opt->key, &keys);
+  if (rc == DW_OK) rc = archive_keys_load(r->bucket, shard, keys);
+  if (rc == DW_OK || rc == DW_BAD_KEY)
+    rc = archive_erasures_load(r->bucket, shard, keys, x->point, r->opt->say, r->opt->arg, x->later, NULL, NULL);
+  key_ring_close(keys);
+  return rc;
 }
 
-/* The erasures of other clusters are only reported. Such a cluster may be unrelated, or a copy for tests. */
+/* Another cluster may be unrelated, or a copy for tests. So its erasures are only reported, unless the restored cluster
+ * is a shard that was removed from its deployment. */
+static int visit_other_cluster(void *arg, const struct hash128 *cluster) {
+  const struct other_erasures *x = arg;
+  const size_t before = x->names->len;
+  int rc = archive_erasures_list(x->run->bucket, cluster, x->names);
+  if (rc || x->names->len == before) return rc;
+  rc = removed_shards_find(x->run->bucket, cluster, &x->run->opt->cluster);
+  return rc == DW_OK ? load_shards_erasures(x, cluster) : rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
 static int load_erasures(struct run *r, struct erasure_set *later, struct restore_dir_end *end) {
   const struct restore_options *o = r->opt;
   const struct restore_point point = {r->plan.stop_epoch, r->plan.stop_ns / NS_PER_MS, find_log_start(r, 0).first_ms};
   const int rc = archive_erasures_load(r->bucket, &o->cluster, r->keys, point, o->say, o->arg, later, end->concurrent,
                                        &end->unapplied);
   if (rc) return rc;
-  if (catalog_other_clusters(r->bucket, &o->cluster, list_erasures, &(struct listing){r->bucket, &end->unapplied}))
+  if (catalog_other_clusters(r->bucket, &o->cluster, visit_other_cluster,
+                             &(struct other_erasures){r, point, later, &end->unapplied}))
     say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
   return goes_on(r);
 }

@@ -10,6 +10,7 @@
 #include "engine/encryption/key_usage.h"
 #include "engine/erasure/erasure.h"
 #include "replication/archive/log/object.h"
+#include "replication/archive/log/removed_shards.h"
 #include "replication/archive/log/unreadable.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
@@ -84,12 +85,16 @@ int archive_erasures_find(struct bucket *bucket, const struct hash128 *cluster, 
   return unreadable_explain(bucket, rc) ? DW_OK : rc;
 }
 
+static bool parse_name(const char *at, struct erasure_name *name) {
+  if (!archive_name_hash(&at, '/', &name->cluster)) return false;
+  at += strlen(FOLDER);
+  return archive_name_hash(&at, '\0', &name->id);
+}
+
 static int add_name(void *names, const struct bucket_entry *entry) {
   struct erasure_name name;
-  const char *at = entry->name;
-  if (!archive_name_hash(&at, '/', &name.cluster)) return DW_OK;
-  at += strlen(FOLDER);
-  return archive_name_hash(&at, '\0', &name.id) ? buf_append(names, &name, sizeof name) : DW_OK;
+  if (!parse_name(entry->name, &name) || erasure_id_is_purge(&name.id)) return DW_OK;
+  return buf_append(names, &name, sizeof name);
 }
 
 int archive_erasures_list(struct bucket *bucket, const struct hash128 *cluster, struct buf *names) {
@@ -128,6 +133,7 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
   dw_lsn lsn = a->lsn;
   if (a->failing && env_mono_ns(env) < a->retry_ns) return;
   int rc = erasures_changed(e, NULL, &lsn, &changed);
+  if (rc == DW_OK && erasure_set_count(&changed)) rc = removed_shards_put_own(e, bucket, cluster);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&changed); i++) {
     const struct erasure *r = erasure_set_at(&changed, i);
     if (r->recorded_lsn > a->lsn || r->widened) rc = upload(e, bucket, cluster, r, &a->keys);
@@ -307,6 +313,8 @@ static int load_object(void *arg, const struct bucket_entry *entry) {
   char line[1100];
   if (!bucket_name_valid(entry->name)) return DW_OK;
   int rc = read_object(l->bucket, entry->name, l->ring, &r, &history);
+  if (rc == DW_OK && erasure_id_is_purge(&r.id)) return DW_OK;
+  if (rc == DW_OK && !l->concurrent) return r.recorded_ms >= l->point.time_ms ? erasure_set_add(l->later, &r) : DW_OK;
   if (rc == DW_OK) rc = sort_erasure(l, &r, history.epoch);
   if (rc == DW_OK) return buf_append(l->names, &(struct erasure_name){*l->cluster, r.id}, sizeof(struct erasure_name));
   if (rc != DW_CORRUPT && rc != DW_BAD_KEY && rc != DW_UNSUPPORTED) return rc;
@@ -322,4 +330,30 @@ int archive_erasures_load(struct bucket *bucket, const struct hash128 *cluster, 
                           struct erasure_set *later, struct concurrent_erasures *concurrent, struct buf *names) {
   struct loading l = {bucket, ring, say, arg, point, cluster, later, concurrent, names};
   return bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, load_object, &l);
+}
+
+struct purge_search {
+  struct bucket *bucket;
+  const struct key_ring *ring;
+  uint64_t last_ms;
+};
+
+/* A damaged record counts as missing. */
+static int note_purge(void *arg, const struct bucket_entry *entry) {
+  struct purge_search *s = arg;
+  struct erasure_name name;
+  struct archived_history history;
+  struct erasure r = {0};
+  if (!parse_name(entry->name, &name) || !erasure_id_is_purge(&name.id)) return DW_OK;
+  const int rc = read_object(s->bucket, entry->name, s->ring, &r, &history);
+  if (rc == DW_OK) s->last_ms = greatest(s->last_ms, r.recorded_ms);
+  return rc == DW_CORRUPT ? DW_OK : rc;
+}
+
+int archive_erasures_last_purge(struct bucket *bucket, const struct hash128 *cluster, const struct key_ring *ring,
+                                uint64_t *ms) {
+  struct purge_search s = {bucket, ring, 0};
+  const int rc = bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, note_purge, &s);
+  *ms = s.last_ms;
+  return rc;
 }

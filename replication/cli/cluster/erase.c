@@ -265,8 +265,10 @@ static void print_parts(const cJSON *r) {
                 " may hold the keys, unless it was added after the erasure. If in doubt, erase again\n");
   }
   cJSON_ArrayForEach(one, field_list(r, "removed_shards")) {
-    print_field(one, "shard", "  not checked: shard ",
-                " was removed. Its disks and archives may still hold the keys\n");
+    print_field(
+        one, "shard", "  not checked: shard ",
+        " was removed. Its backups may still hold the keys, and so may its disks unless 'dabbawal shard remove' "
+        "has reported their purge\n");
   }
   cJSON_ArrayForEach(one, field_list(r, "shards")) {
     putchar('\n');

@@ -6,6 +6,8 @@
 
 #include "replication/cli/shards/balance.h"
 #include "replication/cli/shards/shard_command.h"
+#include "replication/server/status/status_fields.h"
+#include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
@@ -13,6 +15,7 @@
 #define FIRST_PAUSE_MS 50u
 #define LONGEST_PAUSE_MS 500u
 #define REPORT_MS 2000u
+#define LIST_MS 30000u
 
 /* One run of a command. */
 struct moves {
@@ -247,18 +250,60 @@ int shard_cancel(struct cli_call *c, struct deployment **d) {
   return finish(code);
 }
 
+static int run_again(const char *name) {
+  printf("Run this command again to finish the removal of shard %s.\n", name);
+  return EXIT_OK;
+}
+
 static bool is_empty(const struct shard_map *map) {
   return shard_map_slots(map, SLOT_FOREIGN, NULL) == SLOT_COUNT && !slots_planned(map, NULL) && !map->failed_attempt;
 }
 
-static int mark_removed(const struct moves *m, struct deployed_shard *s) {
+/* Gets what a removed shard's purge waits for, or an empty text if it is complete. Returns a DW_ code. */
+static int read_purge(const struct shard_entry *entry, char *reason, size_t cap) {
+  char primary[ADDRESS_BYTES];
+  struct buf text = {0};
+  const cJSON *one;
+  int rc = cluster_find_primary(entry->addresses, &entry->history, primary);
+  if (rc == DW_OK) rc = cli_request(primary, LIST_MS, "DW.ERASE LIST", &text);
+  cJSON *all = rc ? NULL : cJSON_ParseWithLength((const char *)text.data, text.len);
+  if (rc == DW_OK && !cJSON_IsArray(all)) rc = dw_fail(DW_CORRUPT, "the reply of %s is not a JSON list", primary);
+  reason[0] = '\0';
+  cJSON_ArrayForEach(one, all) {
+    const char *text_of_one = field_text(one, "waiting_for");
+    if (!field_is(one, "state", "complete")) text_clean(reason, cap, *text_of_one ? text_of_one : "its next step");
+  }
+  cJSON_Delete(all);
+  buf_free(&text);
+  return rc;
+}
+
+/* The entry is a copy, because each wait replaces the deployment. */
+static int await_purge(struct moves *m, struct shard_entry entry) {
+  char reason[600];
+  for (bool reports = shard_flag.no_wait;;) {
+    if (read_purge(&entry, reason, sizeof reason)) {
+      printf(
+          "Shard %s is removed, but its files may still hold old values, because its purge cannot be checked: %s. Run "
+          "this command again while it runs, or destroy its disks.\n",
+          entry.name, dw_last_error());
+      return EXIT_OK;
+    }
+    if (!reason[0]) break;
+    if (reports) printf("  %s: purging the old values from its files; waiting for %s\n", entry.name, reason);
+    if (shard_flag.no_wait) return run_again(entry.name);
+    const int code = wait_a_moment(m, &reports);
+    if (code) return code;
+  }
+  printf("Shard %s is removed, and has purged its files. Take its addresses out of your clients, and stop its nodes.\n",
+         entry.name);
+  return EXIT_OK;
+}
+
+static int mark_removed(struct moves *m, struct deployed_shard *s) {
   int code = s->entry.is_removed ? EXIT_OK : cli_result(m->call, shard_send(s->primary, WORDS("REMOVE"), NULL, 0));
   if (code == EXIT_OK && s->map) code = shard_tell_others(m->call, *m->deployment, s);
-  if (code == EXIT_OK)
-    printf("Shard %s is removed. Take its addresses out of your clients, and stop its nodes. Its disks and its archive "
-           "still hold old values, and erasures no longer reach them.\n",
-           s->entry.name);
-  return code;
+  return code ? code : await_purge(m, s->entry);
 }
 
 /* Waits until the shard has deleted its copies, and then removes it. */
@@ -269,10 +314,7 @@ static int retire(struct moves *m, const char *name) {
     struct deployed_shard *s = deployment_find(*m->deployment, name);
     if (!s) return cli_fail(m->call->name, EXIT_RUNTIME, "the shards no longer know shard %s", name);
     if (s->entry.is_removed || (s->map && is_empty(s->map))) return mark_removed(m, s);
-    if (shard_flag.no_wait) {
-      printf("Run this command again to finish the removal of shard %s.\n", name);
-      return EXIT_OK;
-    }
+    if (shard_flag.no_wait) return run_again(name);
     if (s->map && (shard_map_slots(s->map, SLOT_OWNED, NULL) || slots_planned(s->map, NULL)))
       return cli_fail(m->call->name, EXIT_RUNTIME, "shard %s has received slots; run this command again", name);
     if (reports && !s->map) printf("  %s\n", s->error.text);

@@ -4,6 +4,9 @@
 #include <string.h>
 
 #include "replication/cli/shards/shard_command.h"
+#include "replication/server/status/status_fields.h"
+
+#define IF_GONE "If it is gone for good and has no backup, run dabbawal shard remove --force"
 
 /* ---- confirm ----------------------------------------------------------------------------------------- */
 
@@ -48,11 +51,11 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
                     "shard %s knows no other shard, but its data may be older than they are. Also name a node of a "
                     "running shard, or give --alone if there is none",
                     d->shards[0].entry.name);
-  if (!gains_slots || shard_flag.force || deployment_check_reachable(d) == DW_OK) return EXIT_OK;
-  return cli_fail(c->name, EXIT_RUNTIME,
-                  "%s. It may own slots that the restored data also has. Start it, or name its restored cluster too; "
-                  "--force goes on without it",
-                  dw_last_error());
+  if (!gains_slots || deployment_check_reachable(d) == DW_OK) return EXIT_OK;
+  return cli_fail(
+      c->name, EXIT_RUNTIME,
+      "%s. It may own slots that the restored data also has. Start it, or name its restored cluster too. " IF_GONE,
+      dw_last_error());
 }
 
 /* The shard's map must have the new entry. A primary that cannot commit it stops serving once it has logged it. */
@@ -75,7 +78,7 @@ static int replace(const struct cli_call *c, struct deployment *d, struct deploy
   if (code) return code;
   if (!shard_flag.dry_run) code = shard_tell_others(c, d, s);
   if (is_running) stop_old_primary(c, s, old);
-  return shard_flag.force ? EXIT_OK : code;
+  return code;
 }
 
 static int look_at_named(const struct cli_call *c, struct deployment **d) {
@@ -85,7 +88,7 @@ static int look_at_named(const struct cli_call *c, struct deployment **d) {
 }
 
 static int confirm(const struct cli_call *c, struct deployment *d, struct deployed_shard *s) {
-  const int code = cli_result(c, shard_send_with_maps(d, s, WORDS("CONFIRM", shard_flag.force ? "FORCE" : NULL)));
+  const int code = cli_result(c, shard_send_with_maps(d, s, WORDS("CONFIRM")));
   return code ? code : shard_tell_others(c, d, s);
 }
 
@@ -212,8 +215,8 @@ int shard_claim(struct cli_call *c, struct deployment **deployment) {
   slots_without_owner(d, &slots);
   int code = c->word[2] ? shard_parse_slots(c, c->word[2], &slots) : EXIT_OK;
   if (code == EXIT_OK) code = shard_find_working(c, d, c->word[1], &to);
-  if (code == EXIT_OK && !shard_flag.force && deployment_check_reachable(d))
-    code = cli_fail(c->name, EXIT_RUNTIME, "%s. It may serve these slots; --force goes on without it", dw_last_error());
+  if (code == EXIT_OK && deployment_check_reachable(d))
+    code = cli_fail(c->name, EXIT_RUNTIME, "%s. It may serve these slots, so start it. " IF_GONE, dw_last_error());
   for (unsigned slot = 0; code == EXIT_OK && slot < SLOT_COUNT; slot++) {
     const uint8_t server = d->server[slot];
     if (slot_set_has(&slots, slot) && server != DEPLOYMENT_NOBODY)
@@ -230,8 +233,7 @@ int shard_claim(struct cli_call *c, struct deployment **deployment) {
   print_claim(to, &slots);
   if (shard_flag.dry_run) return shard_end_dry_run();
   char *list = slots_format(&slots);
-  code = cli_result(c, list ? shard_send_with_maps(d, to, WORDS("CLAIM", list, shard_flag.force ? "FORCE" : NULL))
-                            : DW_NO_MEMORY);
+  code = cli_result(c, list ? shard_send_with_maps(d, to, WORDS("CLAIM", list)) : DW_NO_MEMORY);
   free(list);
   return code ? code : shard_tell_others(c, d, to);
 }
@@ -239,7 +241,8 @@ int shard_claim(struct cli_call *c, struct deployment **deployment) {
 /* ---- remove --force ---------------------------------------------------------------------------------- */
 
 /* The lost shard cannot change its entry, so the command sends a newer one in a copy of another shard's map. The entry
- * names no cluster. If the lost shard ever returns and learns it, it is unconfirmed, and serves and deletes nothing. */
+ * names a gap that no history has. If the lost shard returns, it is therefore unconfirmed, and serves and deletes
+ * nothing. */
 static int send_removed_entry(const struct deployed_shard *to, const struct deployed_shard *lost) {
   struct shard_map *map = shard_map_create();
   if (!map) return DW_NO_MEMORY;
@@ -249,7 +252,7 @@ static int send_removed_entry(const struct deployed_shard *to, const struct depl
   struct shard_entry *entry = known >= 0 ? &map->shards[known] : NULL;
   if (entry) *entry = lost->entry;
   if (entry && !entry->is_removed) {
-    entry->history = (struct shard_history){0};
+    entry->history.gap_epoch = UINT64_MAX;
     entry->incarnation++;
     entry->is_pending = false;
     entry->is_removed = true;
@@ -259,12 +262,42 @@ static int send_removed_entry(const struct deployed_shard *to, const struct depl
   return rc;
 }
 
-int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_shard *lost) {
-  struct slot_set slots = {0};
-  size_t reachable = 0;
+static bool is_node_of(const char *address, const struct deployed_shard *s) {
+  struct shard_map *map;
+  if (cluster_read_map(address, &map) || !map) return false;
+  const bool is_ours = map->is_confirmed && shard_history_equal(map->shards[map->self].history, s->entry.history);
+  free(map);
+  return is_ours;
+}
+
+/* A shard that only this command cannot reach, or that is between two primaries, would go on serving its slots. */
+static int check_gone(const struct cli_call *c, const struct deployment *d, const struct deployed_shard *lost) {
+  char one[ADDRESS_BYTES];
+  int code = EXIT_OK;
   if (lost->map)
     return cli_fail(c->name, EXIT_RUNTIME, "shard %s answers at %s; remove it without --force, which keeps its keys",
                     lost->entry.name, lost->primary);
+  if (lost->entry.is_removed) return EXIT_OK;
+  for (const char *rest = lost->entry.addresses; address_next(&rest, one);)
+    if (is_node_of(one, lost))
+      return cli_fail(c->name, EXIT_RUNTIME,
+                      "a node of shard %s still runs at %s; promote it, which keeps the keys, or stop it",
+                      lost->entry.name, one);
+  for (const struct deployed_shard *s = d->shards; code == EXIT_OK && s < d->shards + d->count; s++) {
+    cJSON *status = s->map ? shard_read_status(s) : NULL;
+    if (field_true(field_find(status, "shards", "name", lost->entry.name), "reachable"))
+      code = cli_fail(c->name, EXIT_RUNTIME,
+                      "shard %s still reaches shard %s; stop its nodes, wait a few seconds, and try again",
+                      s->entry.name, lost->entry.name);
+    cJSON_Delete(status);
+  }
+  return code;
+}
+
+int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_shard *lost) {
+  struct slot_set slots = {0};
+  size_t reachable = 0;
+  if (check_gone(c, d, lost)) return EXIT_RUNTIME;
   for (size_t i = 0; i < d->count; i++) reachable += d->shards[i].map != NULL;
   if (!reachable) return cli_fail(c->name, EXIT_RUNTIME, "no shard answers; name a node of a running shard");
   for (unsigned slot = 0; slot < SLOT_COUNT; slot++)

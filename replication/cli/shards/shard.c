@@ -133,11 +133,12 @@ cli_table cli_shard = {
    "Cancels the moves of SLOTS, or all moves. A slot that has been handed over stays with its new owner." ANY_SHARD,
    FLAGS(DRY_RUN), VERB(shard_cancel)},
   {"shard", "remove", "NODE NAME", 2, 2, run, ACTS, "move a shard's slots away, and remove it",
-   "Moves the slots of the shard NAME to the others, waits until it has deleted its copies, and removes it." ANY_SHARD
+   "Moves the slots of the shard NAME to the others, removes it, and waits until it has purged its files of "
+   "the keys." ANY_SHARD
    MOVES_GO_ON,
    FLAGS(MOVE_FLAGS,
-         SWITCH("--force", shard_flag.force, "remove a shard that is gone for good, and lose its keys. Make sure that "
-                "its nodes are stopped. Its slots have no owner until you claim them")), VERB(shard_remove)},
+         SWITCH("--force", shard_flag.force, "remove a shard that is gone for good, and give up its keys. All its "
+                "nodes must be stopped. Its slots have no owner until you claim them")), VERB(shard_remove)},
   {"shard", "confirm", "NODE...", 1, MAX_SHARDS, run, ACTS, "let a restored shard serve again",
    "After a restore, a start from a copy or a forced promotion, a shard serves no slot until you confirm it. The command "
    "gives the shard's name to NODE's cluster, tells the other shards, and keeps the slots that have not moved since. It "
@@ -147,13 +148,13 @@ cli_table cli_shard = {
    FLAGS(SWITCH("--alone", shard_flag.alone, "state that the deployment has no other shard"),
          SWITCH("--replace-running", shard_flag.replace_running,
                 "make a cluster that still runs under that name stop serving; its later writes are lost"),
-         SWITCH("--force", shard_flag.force, "go on without the shards that do not answer; a slot may then have two owners"),
+         SWITCH("--force", shard_flag.force, "has no effect, because a shard that does not answer may own the slots"),
          DRY_RUN), ALONE(shard_confirm)},
   {"shard", "claim", "NODE NAME [SLOTS]", 2, 3, run, ACTS, "give slots without an owner to a shard",
    "Gives SLOTS, or all slots that have no owner, to the shard NAME. They have no keys, unless that shard has kept "
    "those from before a move. The command leaves out slots whose keys another shard has kept." ANY_SHARD,
-   FLAGS(SWITCH("--force", shard_flag.force, "go on without the shards that do not answer, and with SLOTS also if "
-                "another shard has kept keys; a slot may then have two owners"), DRY_RUN), VERB(shard_claim)},
+   FLAGS(SWITCH("--force", shard_flag.force, "claim SLOTS even if another shard has kept their keys, which it then "
+                "deletes"), DRY_RUN), VERB(shard_claim)},
   {"shard", "leave", "NODE", 1, 1, run, ACTS, "make a shard an ordinary cluster",
    "Makes NODE's cluster an ordinary one. It must be a removed shard, or the only one.",
    FLAGS(SWITCH("--force", shard_flag.force, "also for any other shard, such as a restored copy that you want to read. "

@@ -4,6 +4,7 @@
 import json
 import pathlib
 import sys
+import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, dabbawal, tool
@@ -32,6 +33,11 @@ def restore(shards, old, name, *options):
     node = Node(shards.processes, name)
     says(dabbawal("restore", shards.archive_url(old.name), node.dir, "--go-on", *options), "dabbawal shard confirm")
     return Shard(old.name, [node.start()])
+
+
+def await_missed(lost, *others):
+    for other in others:
+        other.await_view(f"{lost.name} to be missed", lost, lambda view: not view["reachable"])
 
 
 def init_reports_and_refuses(processes):
@@ -100,7 +106,7 @@ def shards_grow_and_shrink(processes):
     says(shard("leave", a, code=1), "neither removed")
     says(shard("remove", b, "a", "--force", code=1), "without --force")
     for _ in range(2):
-        says(shard("remove", b, "a"), "Shard a is removed")
+        says(shard("remove", b, "a"), "Shard a is removed, and has purged its files")
     assert by_name(b, "slot_count") == {"b": 8192, "c": 8192} and status(c)["removed"] == ["a"] and c.view(a)["removed"]
     shard("leave", a)
     assert a.call("DBSIZE") == 0
@@ -175,7 +181,11 @@ def all_shards_are_restored_at_new_addresses(processes):
         old.primary.kill()
 
     new_a, new_b = restore(shards, a, "new-a"), restore(shards, b, "new-b", "--to-lsn", before_the_move)
-    says(shard("confirm", new_a, code=1), "cannot reach shard b", "--force")
+    for force in (), ("--force",):
+        says(shard("confirm", new_a, *force, code=1), "cannot reach shard b", "shard remove --force")
+    new_a.call("DW.SHARD", "REPLACE", new_a.addresses)
+    says(new_a.ask("DW.SHARD", "CONFIRM", "FORCE"), "b has not answered")
+    says(new_a.ask("GET", LOW), "CLUSTERDOWN")
     says(shard("confirm", new_a, new_b), "No shard serves 100 slots (0-99)")
     assert status(new_b)["slots_without_owner"] == "0-99"
     says(shard("rebalance", new_a, code=1), "serves slot 0")
@@ -270,7 +280,10 @@ def a_lost_shard_is_removed_by_force(processes):
     b.primary.kill()
     assert by_name(a, "state")["b"] == "unreachable" and not status(a)["slots_without_owner"]
     says(shard("remove", a, "b", code=1), "--force")
-    says(shard("claim", a, "a", "9000", code=1), "cannot reach shard b")
+    for force in (), ("--force",):
+        says(shard("claim", a, "a", "9000", *force, code=1), "cannot reach shard b")
+    says(a.ask("DW.SHARD", "CLAIM", "9000", "FORCE", c.map()), "b has not answered")
+    await_missed(b, a, c)
     says(shard("remove", a, "b", "--force", "--dry-run"), "8192 slots (8192-16383)")
     assert not status(a)["removed"]
     shard("remove", a, "b", "--force")
@@ -281,11 +294,54 @@ def a_lost_shard_is_removed_by_force(processes):
     assert by_name(c, "slot_count") == {"a": 16384, "c": 0} and a.call("GET", HIGH) == "kept"
 
     b.primary.start()
-    await_("the lost shard to stop serving", lambda: b.ask("GET", HIGH) != "lost")
+    assert b.ask("GET", HIGH) != "lost"
     says(shard("confirm", b, code=1), "has been removed")
+    shard("leave", b, "--force")
+    assert b.call("GET", HIGH) == "lost"
+
+
+def a_shard_with_a_running_node_is_not_removed_by_force(processes):
+    shards = Shards(processes)
+    (a,) = shards.start("a")
+    b = shards.add("b", nodes=2)
+    shard("move", a, "b", "8192-16383")
+    primary, follower = b.nodes
+    b.call("SET", HIGH, "old")
+    primary.kill()
+    await_missed(b, a)
+    says(shard("remove", a, "b", "--force", code=1), f"still runs at {follower.address}")
+    follower.kill()
+    shard("remove", a, "b", "--force")
+    shard("claim", a, "a")
+
+    # A follower cannot commit what it learns, and `a` answers only after the follower has begun to start.
+    a.primary.freeze()
+    thaw = threading.Timer(1, a.primary.thaw)
+    thaw.start()
+    follower.start()
+    with follower.connect() as client:
+        client.call("READONLY")
+        says(client.ask("GET", HIGH), "CLUSTERDOWN")
+    thaw.join()
+
+
+def the_only_shard_that_is_left_is_restored(processes):
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    shard("move", a, "b", "8192-16383")
+    a.call("SET", LOW, "v")
+    a.primary.await_archived()
+    for old in a, b:
+        old.primary.kill()
+    new = restore(shards, a, "new")
+    await_missed(b, new)
+    shard("remove", new, "b", "--force")
+    says(shard("confirm", new, "--alone"), "No shard serves 8192 slots")
+    eventually("the claim", lambda: tool("shard", "claim", new.addresses, "a"), lambda done: done.returncode == 0)
+    assert new.call("GET", LOW) == "v" and new.call("SET", HIGH, "v") == "OK"
 
 
 play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach_all_shards, a_restored_shard_replaces_the_running_one,
      all_shards_are_restored_at_new_addresses, a_forced_promotion_needs_a_confirmation, a_lost_shard_is_removed_by_force,
      shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
-     a_change_names_the_remedy_for_a_missing_voter)
+     a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force, the_only_shard_that_is_left_is_restored)

@@ -3,13 +3,16 @@
 #include <stdlib.h>
 
 #include "dabbawal_residency.h"
+#include "engine/core/access.h"
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
 #include "engine/log_readers/log_readers.h"
 #include "engine/residency/residency_rules.h"
+#include "engine/shard/shard.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/archive/log/archive_erasures.h"
+#include "replication/archive/log/removed_shards.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/status/erasure_status.h"
 #include "replication/util/json.h"
@@ -107,6 +110,7 @@ struct survey {
   struct bucket *bucket;
   const struct bases *bases;
   cJSON *list;
+  const struct shard_map *map;
 };
 
 /* A write-once bucket keeps the marker of a finished backup too. */
@@ -130,15 +134,20 @@ static int add_record(const struct survey *s, const struct hash128 *cluster, cJS
   char text[33];
   (void)archive_name_hash(&at, '\0', &id);
   hash128_hex(cluster, text);
-  const int rc = archive_erasures_check(s->bucket, cluster, &id, encryption_ring(s->k->e));
+  const struct hash128 own = engine_cluster_id(s->k->e);
+  const bool is_covered = s->map->count && removed_shards_find(s->bucket, &own, cluster) == DW_OK;
+  const int rc = archive_erasures_check(s->bucket, is_covered ? &own : cluster, &id, encryption_ring(s->k->e));
   if (!cJSON_AddStringToObject(o, "cluster_id", text) || !cJSON_AddBoolToObject(o, "record_archived", rc == DW_OK))
     return dw_fail_nomem(sizeof *o);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* The archive does not say which clusters were restored from each other, so any of them may hold the keys. */
+/* The archive does not say which clusters were restored from each other, so any of them may hold the keys. The other
+ * shards report their own parts of the erasure. */
 static int add_other_cluster(void *arg, const struct hash128 *cluster) {
   const struct survey *s = arg;
+  for (const struct shard_entry *shard = s->map->shards; shard < s->map->shards + s->map->count; shard++)
+    if (!shard->is_removed && hash128_eq(&shard->history.cluster_id, cluster)) return DW_OK;
   return add_record(s, cluster, json_append_object(s->list));
 }
 
@@ -149,10 +158,13 @@ static int add_backups(dw_engine *e, const struct inquiry *k, cJSON *o) {
   struct bases bases = {0};
   struct catalog log = {0};
   if (!url) return DW_OK;
+  struct shard_map *map = shard_map_create();
+  if (!map) return DW_NO_MEMORY;
+  shard_map_copy(e, map);
   engine_identity(e, &self);
   cJSON *own = cJSON_AddArrayToObject(o, "backups"), *others = cJSON_AddArrayToObject(o, "other_clusters");
   int rc = bucket_open(engine_env(e), url, &bucket);
-  struct survey s = {k, bucket, &bases, others};
+  struct survey s = {k, bucket, &bases, others, map};
   if (rc == DW_OK) rc = add_record(&s, &self.cluster_id, o);
   if (rc == DW_OK) rc = bases_list(bucket, &self.cluster_id, NULL, NULL, &bases);
   if (rc == DW_OK) rc = catalog_load(&log, bucket, &self.cluster_id, 0);
@@ -168,6 +180,7 @@ static int add_backups(dw_engine *e, const struct inquiry *k, cJSON *o) {
   catalog_free(&log);
   bases_free(&bases);
   bucket_close(bucket);
+  free(map);
   return rc;
 }
 

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/erasure/erasure.h"
 #include "engine/shard/shard.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
@@ -138,6 +139,17 @@ static int decode_map(dw_bytes bytes, struct shard_map **out) {
   return rc == DW_CORRUPT ? dw_fail(DW_INVALID, "an argument is not a shard map; pass the reply to DW.SHARD MAP") : rc;
 }
 
+/* Erasures do not reach a removed shard, so it first begins to purge the values that it has held. The trial spares a
+ * shard that would refuse the step. */
+static int purge_before_removal(dw_engine *e, const struct shard_step *step) {
+  struct shard_map *map = shard_map_create();
+  int rc = map ? shard_map_read(e, map) : DW_NO_MEMORY;
+  const bool was_removed = rc == DW_OK && map->shards[map->self].is_removed;
+  if (rc == DW_OK) rc = shard_map_step(map, step, shard_own_history(e), 0);
+  free(map);
+  return rc || was_removed ? rc : erasure_purge_files(e);
+}
+
 static int change(struct admin_call *call) {
   struct change *k = call->state;
   struct shard_map *maps[MAX_SHARDS] = {NULL};
@@ -146,6 +158,7 @@ static int change(struct admin_call *call) {
   struct shard_step step = k->step;
   step.others = (const struct shard_map *const *)maps;
   step.others_n = k->maps_n;
+  if (rc == DW_OK && step.kind == SHARD_REMOVE) rc = purge_before_removal(call->e, &step);
   if (rc == DW_OK) rc = shard_change(call->e, &step, NULL);
   if (rc == DW_OK) shard_peers_poll_now(call->e);
   for (size_t i = 0; i < k->maps_n; i++) free(maps[i]);
@@ -185,12 +198,12 @@ static const struct subcommand subs[] = {
     {"login", -2, CHANGES_SLOTS, change_command, "[USER <user>] [CREDENTIALS <name>]", "Sets how this shard logs in to the others. CREDENTIALS names a directory in link-credentials/ of each node's data directory.", 0},
     {"plan", -3, CHANGES_SLOTS, change_command, "<slots> [RATE <bytes-per-second>]", "Moves slots, such as 0-99,512, to this shard in the background.", 0},
     {"cancel", 3, CHANGES_SLOTS, change_command, "<slots>", "Takes slots out of this shard's plan.", 0},
-    {"remove", 2, CHANGES_SLOTS, change_command, "", "Marks this shard as removed. It must have no slots, no copies and no plan.", 0},
+    {"remove", 2, CHANGES_SLOTS, change_command, "", "Marks this shard as removed, and begins an erasure that purges its old values. It must have no slots, no copies and no plan.", 0},
     {"leave", -2, CHANGES_SLOTS, change_command, "[FORCE]", "Makes this shard an ordinary cluster. Without FORCE, it must be removed or the only shard.", 0},
     {"replace", -3, CHANGES_SLOTS, change_command, "<host:port>[,<host:port> ...] [<map> ...]", "Lets this unconfirmed cluster take over its shard's name. It serves no slot until CONFIRM.", 0},
     {"learn", -3, CHANGES_SLOTS, change_command, "<map> [<map> ...]", "Stores the news in the maps of other shards, and waits until no failover can lose them.", 0},
-    {"confirm", -2, CHANGES_SLOTS, change_command, "[FORCE] [<map> ...]", "After REPLACE, serves the slots that have not moved away. Without FORCE, it needs the map of each other shard.", 0},
-    {"claim", -3, CHANGES_SLOTS, change_command, "<slots> [FORCE] [<map> ...]", "Makes this shard the owner of slots that no shard serves. Without FORCE, it needs the map of each other shard.", 0},
+    {"confirm", -2, CHANGES_SLOTS, change_command, "[FORCE] [<map> ...]", "After REPLACE, serves the slots that have not moved away. It needs the map of each other shard; FORCE has no effect.", 0},
+    {"claim", -3, CHANGES_SLOTS, change_command, "<slots> [FORCE] [<map> ...]", "Makes this shard the owner of slots that no shard serves. It needs the map of each other shard; FORCE has no effect.", 0},
 };
 
 static struct cmd_spec specs[] = {
