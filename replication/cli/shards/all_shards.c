@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "replication/cli/request.h"
 #include "replication/cli/shards/deployment.h"
 #include "replication/server/config/config.h"
 
@@ -26,7 +27,11 @@ int all_shards_run(struct cli_call *c, int (*run)(struct cli_call *)) {
   if (!d) return run(c);
   const size_t count = d->count;
   size_t failed = 0;
-  int code = EXIT_OK;
+  int code = cli_result(c, deployment_check_named(d));
+  if (code) {
+    deployment_free(d);
+    return code;
+  }
   for (size_t i = 0; i < count && code != EXIT_CONFIG; i++) /* invalid arguments are the same for all shards */
     failed += (code = run_on(c, &d->shards[i], run)) != EXIT_OK;
   deployment_free(d);

@@ -257,13 +257,20 @@ int deployment_check_reachable(const struct deployment *d) {
   return DW_OK;
 }
 
+int shard_fail_unconfirmed(const char *name, const char *address) {
+  return dw_fail(DW_INVALID, "shard %s at %s is not confirmed; see dabbawal shard confirm --help", name, address);
+}
+
+int deployment_check_named(const struct deployment *d) {
+  const struct deployed_shard *s = &d->shards[d->named];
+  return !s->map || s->is_confirmed || s->entry.is_removed ? DW_OK : shard_fail_unconfirmed(s->entry.name, s->primary);
+}
+
 int deployment_check_confirmed(const struct deployment *d) {
   const int rc = deployment_check_reachable(d);
   if (rc) return rc;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
-    if (!s->is_confirmed)
-      return dw_fail(DW_INVALID, "shard %s at %s is not confirmed; see dabbawal shard confirm --help", s->entry.name,
-                     s->primary);
+    if (!s->is_confirmed) return shard_fail_unconfirmed(s->entry.name, s->primary);
   return DW_OK;
 }
 

@@ -44,6 +44,9 @@ struct deployed_shard *deployment_find(struct deployment *, const char *name); /
 unsigned deployment_slots(const struct deployment *, size_t shard, struct slot_set *out);
 
 /* These return DW_OK, or an error whose message names the shard or the slots. */
+int shard_fail_unconfirmed(const char *name, const char *address); /* DW_INVALID */
+/* Refuses an unconfirmed first node. It may be a copy for tests, whose map leads to the shards of the original. */
+int deployment_check_named(const struct deployment *);
 int deployment_check_reachable(const struct deployment *); /* the error of the first unreachable shard */
 int deployment_check_confirmed(const struct deployment *); /* also requires that all are confirmed (DW_INVALID) */
 /* Also requires that each slot is served (DW_CONFLICT). */

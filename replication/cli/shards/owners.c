@@ -10,14 +10,10 @@
 #define HAND_OVER_MS 10000u
 #define PAUSE_MS 20u
 
-static int fail_unconfirmed(const char *shard, const char *node) {
-  return dw_fail(DW_INVALID, "shard %s at %s is not confirmed; see dabbawal shard confirm --help", shard, node);
-}
-
 /* The entry of an unconfirmed shard has the addresses of the original. */
 static int look_past_router(const char *router, const struct shard_map *map, struct deployment **out) {
   const struct shard_entry *own = &map->shards[map->self];
-  const int rc = map->is_confirmed ? deployment_look(own->addresses, out) : fail_unconfirmed(own->name, router);
+  const int rc = map->is_confirmed ? deployment_look(own->addresses, out) : shard_fail_unconfirmed(own->name, router);
   return rc || *out ? rc : dw_fail(DW_INVALID, "the shard behind the router %s is no longer a shard", router);
 }
 
@@ -28,10 +24,7 @@ int owners_look(const char *node, unsigned timeout_ms, struct deployment **out) 
   int rc = server_read_map(node, timeout_ms, &map, &from_router);
   if (map) rc = from_router ? look_past_router(node, map, out) : deployment_look(node, out);
   free(map);
-  if (!*out) return rc;
-  const struct deployed_shard *named = &(*out)->shards[(*out)->named];
-  if (!named->map || named->is_confirmed || named->entry.is_removed) return DW_OK;
-  rc = fail_unconfirmed(named->entry.name, node);
+  if (!*out || (rc = deployment_check_named(*out)) == DW_OK) return rc;
   deployment_free(*out);
   *out = NULL;
   return rc;

@@ -20,6 +20,8 @@ struct verb {
   int (*run_alone)(struct cli_call *);
 };
 
+static int leave(struct cli_call *, struct deployment **);
+
 static int run(struct cli_call *c) {
   const struct verb *verb = c->command->data;
   struct deployment *d;
@@ -27,7 +29,10 @@ static int run(struct cli_call *c) {
   if (verb->run_alone) return verb->run_alone(c);
   if (deployment_look(c->word[0], &d)) return cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
   if (!d) return cli_fail(c->name, EXIT_RUNTIME, "%s is not a shard; see dabbawal shard init --help", c->word[0]);
-  const int code = verb->run(c, &d);
+  const bool accepts_copy = verb->run == shard_status || verb->run == leave || shard_flag.only ||
+                            (verb->run == shard_remove && shard_flag.force);
+  int code = accepts_copy ? EXIT_OK : cli_result(c, deployment_check_named(d));
+  if (code == EXIT_OK) code = verb->run(c, &d);
   deployment_free(d);
   return code;
 }

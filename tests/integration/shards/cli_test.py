@@ -168,6 +168,20 @@ def a_restored_shard_replaces_the_running_one(processes):
     says(shard("confirm", new), "is confirmed")
 
 
+def commands_for_a_copy_leave_the_original_alone(processes):
+    shards = Shards(processes, archive=True)
+    a, b, c = shards.start("a", "b", "c")
+    shard("move", a, "b", "8192-16383")
+    a.primary.await_archived()
+    copy = restore(shards, a, "copy")
+    for words in ("move", copy, "c", "9000"), ("cancel", copy), ("remove", copy, "c"), ("login", copy, "--remote-user", "x"):
+        says(shard(*words, code=1), "is not confirmed")
+    says(dabbawal("policy", "set", copy.addresses, "p:", "priority=bulk", "--all-shards", code=1), "is not confirmed")
+    says(dabbawal("residency", "archive", copy.addresses, "file:///elsewhere", "eu", code=1), "is not confirmed")
+    says(shard("remove", copy, "c", "--force", code=1), "answers at")
+    assert by_name(a, "slot_count") == {"a": 8192, "b": 8192, "c": 0} and not status(a)["differences"]
+
+
 def all_shards_are_restored_at_new_addresses(processes):
     shards = Shards(processes, archive=True)
     a, b = shards.start("a", "b")
@@ -344,4 +358,5 @@ def the_only_shard_that_is_left_is_restored(processes):
 play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach_all_shards, a_restored_shard_replaces_the_running_one,
      all_shards_are_restored_at_new_addresses, a_forced_promotion_needs_a_confirmation, a_lost_shard_is_removed_by_force,
      shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
-     a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force, the_only_shard_that_is_left_is_restored)
+     a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
+     the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone)
