@@ -22,7 +22,8 @@ int export_decide_freeze(void *export, struct write_view *v, dw_batch *out) {
   const int rc = export_check(x, write_view_epoch(v));
   if (rc) return rc;
   if (x->copy.snapshot) return dw_fail(DW_INVALID, "the snapshot has not been sent yet");
-  if (earlier && earlier->export_id != x->id) return dw_fail(DW_CONFLICT, "the source is handing over other slots");
+  if (earlier && earlier->export_id != x->id)
+    return dw_fail(DW_CONFLICT, "it is handing over other slots, so this move waits for its turn");
   x->frozen_lsn = 0;
   x->sends_held = x->is_complete = false;
   s->freeze = (struct freeze){FREEZE_PREPARES, x->epoch, x->id, .slots = x->translator.slots};

@@ -5,7 +5,7 @@
 
 #define FIRST_PAUSE_MS 20u
 #define LONGEST_PAUSE_MS 5000u
-#define ASK_PAUSE_MS 200u /* the limit while clients are waiting for the slots */
+#define SHORT_PAUSE_MS 200u /* the limit while clients wait for the slots, or the target waits for its turn */
 
 static enum move_action step(struct move_machine *m, enum shard_step_kind kind) {
   m->step = (struct shard_step){.kind = kind, .slots = &m->slots, .attempt = m->attempt};
@@ -96,5 +96,6 @@ void move_done(struct move_machine *m, enum move_action action, int rc, bool in_
   if (!m->next) forget_attempt(m);
   if (!rc) return;
   const uint64_t pause_ms = backoff_next(&m->backoff, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
-  m->pause_ms = action == MOVE_RELEASE ? 0 : holds_clients ? least(pause_ms, ASK_PAUSE_MS) : pause_ms;
+  const bool is_short = holds_clients || (action == MOVE_FREEZE && rc == DW_CONFLICT);
+  m->pause_ms = action == MOVE_RELEASE ? 0 : is_short ? least(pause_ms, SHORT_PAUSE_MS) : pause_ms;
 }

@@ -10,7 +10,8 @@
 #include "engine/shard/shard_map.h"
 #include "replication/archive/bucket/bucket.h"
 
-/* Stores an object for each removed shard of the cluster's map, unless that cluster is unconfirmed or removed itself. */
+/* Stores an object for each removed shard of the cluster's map, unless that cluster is unconfirmed or removed itself.
+ */
 int removed_shards_put(struct bucket *, const struct hash128 *cluster, const struct shard_map *);
 int removed_shards_put_own(dw_engine *, struct bucket *, const struct hash128 *cluster); /* with the engine's map */
 /* Returns DW_OK if the cluster's erasures cover the removed one, or DW_NOT_FOUND. */
