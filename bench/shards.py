@@ -3,7 +3,7 @@
 
   copy       small keys per second, from the plan until the target serves all slots
   hand-over  the time for which a move holds writes to one slot, which has a set that a client keeps adding to
-  cpu        the nodes' CPU time for a SET, while each shard has clients of its own
+  cpu        the CPU time of all nodes for a SET, while one shard has clients, and while each has clients of its own
 """
 
 import argparse
@@ -71,30 +71,32 @@ def cpu_seconds(shards: list[Shard]) -> float:
     return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
 
 
-def cpu_for_a_write(options: argparse.Namespace, deployments: int, count: int) -> float:
-    """Loads `count` shards in each deployment, all at the same time."""
-    with Processes("shards") as processes, concurrent.futures.ThreadPoolExecutor(deployments * count) as pool:
-        loaded: list[Shard] = []
+def cpu_for_a_write(options: argparse.Namespace, deployments: int, count: int, loaded: int) -> float:
+    """Starts `count` shards in each deployment, and loads the first `loaded` of all at the same time."""
+    with Processes("shards") as processes, concurrent.futures.ThreadPoolExecutor(loaded) as pool:
+        running: list[Shard] = []
         for deployment in range(deployments):
             shards = Shards(processes)
-            loaded += shards.start(*(f"d{deployment}s{number}n" for number in range(count)), nodes=options.nodes)
+            running += shards.start(*(f"d{deployment}s{number}n" for number in range(count)), nodes=options.nodes)
             shards.balance()
             shards.await_cleanup()
 
         def load(number: int) -> None:
-            key = f"{{{key_in(number * SLOTS // len(loaded))}}}:__rand_int__"
-            run("redis-benchmark", "-p", loaded[number].primary.resp, "-n", options.writes, "-r", 1000000, "-c", 8, "-P", 32, "-q", "SET", key, VALUE)
+            key = f"{{{key_in(number * SLOTS // len(running))}}}:__rand_int__"
+            run("redis-benchmark", "-p", running[number].primary.resp, "-n", options.writes, "-r", 1000000, "-c", 8, "-P", 32, "-q", "SET", key, VALUE)
 
-        before = cpu_seconds(loaded)
-        list(pool.map(load, range(len(loaded))))
-        return 1e6 * (cpu_seconds(loaded) - before) / (len(loaded) * options.writes)
+        before = cpu_seconds(running)
+        list(pool.map(load, range(loaded)))
+        return 1e6 * (cpu_seconds(running) - before) / (loaded * options.writes)
 
 
 def cpu(options: argparse.Namespace) -> dict[str, float]:
-    """The separate deployments show how much of a difference comes from sharing one machine."""
-    return {"CPU with 1 shard, us": cpu_for_a_write(options, 1, 1),
-            f"CPU with {options.shards} shards, us": cpu_for_a_write(options, 1, options.shards),
-            f"CPU with {options.shards} deployments of 1 shard, us": cpu_for_a_write(options, options.shards, 1)}
+    """Busy processes that share cores slow each other down, so each pair of figures has the same number of them."""
+    n = options.shards
+    return {"CPU, 1 shard, us": cpu_for_a_write(options, 1, 1, 1),
+            f"CPU, {n} shards, 1 loaded, us": cpu_for_a_write(options, 1, n, 1),
+            f"CPU, {n} times 1 shard, all loaded, us": cpu_for_a_write(options, n, 1, n),
+            f"CPU, {n} shards, all loaded, us": cpu_for_a_write(options, 1, n, n)}
 
 
 def main() -> None:

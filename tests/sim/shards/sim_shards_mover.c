@@ -272,6 +272,7 @@ void run_learner(void *primary) {
     const uint64_t state = hash64(bytes->data, bytes->len) + shard_changes(p->e);
     if (state == learned[number]) continue;
     BANK_MUST(p->shard->bank, shard_map_decode(bytes->data, bytes->len, other));
+    shard_notice_map(p->e, other);
     const struct shard_step learn = {SHARD_LEARN, .others = (const struct shard_map *const[]){other}, .others_n = 1};
     if (shard_change(p->e, &learn, NULL) == DW_OK) learned[number] = state;
   }

@@ -324,6 +324,18 @@ START_TEST(a_copy_survives_a_timeout_of_its_commit_but_not_the_loss_of_its_expor
 }
 END_TEST
 
+START_TEST(a_target_that_waits_for_its_turn_tries_again_soon) {
+  begin_copy();
+  for (int i = 0; i < 12; i++) {
+    expect_batch(MOVE_CAUGHT_UP);
+    expect(MOVE_SECURE, DW_OK, false);
+    expect_batch(MOVE_CAUGHT_UP);
+    expect(MOVE_FREEZE, DW_CONFLICT, false);
+    ck_assert(machine.has_export && machine.pause_ms && machine.pause_ms <= 200);
+  }
+}
+END_TEST
+
 START_TEST(a_source_that_is_down_delays_no_other) {
   move(&a, &c);
   STEP(DW_OK, b, SHARD_LEARN, WITH(&c.map));
@@ -357,6 +369,7 @@ int main(void) {
   tcase_add_test(t, a_refused_release_resumes_the_copy);
   tcase_add_loop_test(t, a_release_in_doubt_makes_the_target_ask_until_it_has_an_answer, 0, 2);
   tcase_add_loop_test(t, a_copy_survives_a_timeout_of_its_commit_but_not_the_loss_of_its_export, 0, 2);
+  tcase_add_test(t, a_target_that_waits_for_its_turn_tries_again_soon);
   tcase_add_test(t, a_source_that_is_down_delays_no_other);
   suite_add_tcase(s, t);
   return check_main(s);
