@@ -23,6 +23,7 @@
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/shards/broadcast.h"
+#include "replication/server/resp/shards/redirect.h"
 #include "wal/base/status.h"
 
 #define UNREAD_LONG (UNREAD_MAX / 4)
@@ -139,9 +140,9 @@ bool delivery_refuses(const struct conn *c) {
 }
 
 /* A client that only publishes never gets READONLY. It would stay at a former primary, whose messages reach no other
- * node. */
+ * node, except in a shard. */
 void delivery_after_publish(struct conn *c) {
-  if (c->was_master && !c->routed && server_role(c->s) != DW_PRIMARY) c->leave = true;
+  if (c->was_master && !c->routed && server_role(c->s) != DW_PRIMARY && !redirect_keeps_connection(c)) c->leave = true;
 }
 
 /* ---- gaps in what a listener gets ------------------------------------------------------------------ */

@@ -64,11 +64,17 @@ static bool chooses_node(const struct conn *c) {
   return c->routed || c->bulk || c->local || c->asked_sentinel || c->cluster.asked_role;
 }
 
+bool redirect_keeps_connection(struct conn *c) {
+  if (!shard_in_use(c->s->e) || chooses_node(c)) return false;
+  const struct shard_map *map = topology_map(c->l);
+  return c->cluster.is_cluster_client || (map && topology_has_other_shards(map));
+}
+
 bool redirect_to_primary(struct conn *c, struct buf *out) {
   if (!c->cluster.used.any || chooses_node(c) || !shard_in_use(c->s->e)) return false;
   if (view_is_master(loop_view(c->l, false))) (void)loop_view(c->l, true); /* it is older than the refusal */
   /* A Sentinel client that has not been recognized looks for the primary when its connection is closed. */
-  c->leave |= c->was_master && !c->cluster.is_cluster_client && *topology_own_primary(c->l);
+  c->leave |= c->was_master && !redirect_keeps_connection(c) && *topology_own_primary(c->l);
   reply_own_primary(c, out, c->cluster.used.slot);
   return true;
 }

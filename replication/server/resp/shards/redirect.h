@@ -23,6 +23,9 @@ void redirect_reply(struct conn *, struct buf *out, const struct dw_message *why
 /* For a command that had no effect because this node is not the primary. Appends MOVED and returns true, unless the
  * command has no slot or the client expects the refusal of an ordinary cluster. */
 bool redirect_to_primary(struct conn *, struct buf *out);
+/* Returns true if a former primary must not close the connection, because its client is a cluster client. With several
+ * shards, no other client can use a node. */
+bool redirect_keeps_connection(struct conn *);
 
 /* These are for a job on a shard, on any thread. They return DW_OK or DW_WRONG_SHARD, which fails the whole job. */
 int redirect_check_slot(dw_engine *, uint16_t slot);
