@@ -164,6 +164,12 @@ def both_shards_fail_over_in_sync_mode(processes):
 def both_shards_fail_over_in_async_mode(processes):
     moves = Moves(processes, 2, "--mode", "async")
     lose_reply(moves, moves.source, moves.target)
+    with moves.until("RELEASE") as release:
+        follower = moves.source.followers[0].kill()
+        moves.source.primary.await_followers(0)
+        assert release.deliver().startswith(b"-"), "the source has confirmed a release that its follower lacks"
+        moves.source.rejoin(follower)
+    moves.finish()
 
 
 play(a_release_that_arrives_late_is_refused, single_nodes_lose_messages_and_restart, both_shards_fail_over_in_sync_mode,

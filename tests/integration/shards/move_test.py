@@ -11,6 +11,7 @@ import time
 import uuid
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from migration import random_command
 from nodes import Node, attempt
 from processes import await_, eventually
@@ -92,13 +93,18 @@ def all_types_arrive_exactly_under_load(processes):
     assert_same(shards, reference)
 
 
+@clock.controlled()
 def keys_expire_at_the_target(processes):
     shards = Shards(processes)
     a, b = shards.start("a", "b")
-    a.primary.pipeline("SET {t}k v PX 1500", "HSET {t}h f v g w", "HPEXPIRE {t}h 1500 FIELDS 1 f")
+    a.primary.pipeline("SET {t}k v EX 1000", "SET {t}later v EX 3000", "HSET {t}h f v g w", "HEXPIRE {t}h 1000 FIELDS 1 f")
     shards.move(SLOT, b)
+    clock.skip(1000)
     await_("the key's removal", lambda: "expired_keys:1\r\n" in b.call("INFO", "stats"))
     await_("the field's removal", lambda: b.call("HLEN", "{t}h") == 1)
+    b.primary.restart()  # a new primary scans only where the stored hints point
+    clock.skip(2000)
+    await_("the removal after a restart", lambda: "expired_keys:1\r\n" in b.call("INFO", "stats"))
 
 
 def keys_that_have_arrived_count_towards_the_size_limit(processes):
@@ -257,13 +263,17 @@ def freeze(a, b):
 def a_release_needs_an_unbroken_freeze(processes):
     shards = Shards(processes)
     a, b = shards.start("a", "b")
-    for end in lambda: None, lambda: a.primary.connect().send(("DW.SLOTS", "SETTLE", "b")).reply(binary=True):
+    for times_out in True, False:
         with freeze(a, b) as target, a.primary.connect() as writer:
             writer.send(("INCR", "{t}n"))
             assert a.call("SET", key_in(0), "other slots go on") == "OK"
-            end()
-            writer.reply()
+            if times_out:
+                writer.reply()
+            else:
+                a.call("DW.SLOTS", "SETTLE", "b")
             says(target.ask("DW.SLOTS", "RELEASE", b"\1\0\0\0"), "CONFLICT")
+            if not times_out:
+                writer.reply()
     assert a.call("GET", "{t}n") == "2" and a.status()["served_slots"] == 16384
 
 

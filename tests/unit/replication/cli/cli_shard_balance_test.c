@@ -19,12 +19,12 @@ static unsigned moved_slots(void) {
   return count;
 }
 
-/* The smaller of two random numbers makes the shards unequal. */
+/* The smaller of two random numbers makes the shards unequal. The seed also chooses the largest one. */
 static size_t scatter(unsigned seed) {
-  const size_t shards = seed == 0 ? MAX_SHARDS : 2 + seed % 23;
+  const size_t shards = seed == 0 ? MAX_SHARDS : 2 + seed % 23, largest = seed / 2;
   for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
     const size_t a = (size_t)rand_r(&seed) % shards, b = (size_t)rand_r(&seed) % shards;
-    before[slot] = (uint8_t)(a < b ? a : b);
+    before[slot] = (uint8_t)((largest + (a < b ? a : b)) % shards);
   }
   memcpy(after, before, sizeof after);
   return shards;
