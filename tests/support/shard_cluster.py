@@ -46,6 +46,15 @@ def slot_text(slots):
     return ",".join(f"{run[0]}-{run[-1]}" if len(run) > 1 else str(run[0]) for run in runs)
 
 
+def add_large_keys(shard, prefix, value):
+    many = [f"{value}{i}" for i in range(300)]
+    shard.primary.pipeline(("HSET", f"{prefix}hash", *many), ("RPUSH", f"{prefix}list", *many), ("SADD", f"{prefix}set", *many),
+                           ("ZADD", f"{prefix}zset", *(word for pair in enumerate(many) for word in pair)),
+                           *(("XADD", f"{prefix}stream", "*", "f", word) for word in many), ("XGROUP", "CREATE", f"{prefix}stream", "g", 0),
+                           ("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", f"{prefix}stream", ">"),
+                           *(("APPEND", f"{prefix}long", value * (40000 // len(value))) for _ in range(3)))
+
+
 class Shard:
     """One cluster. Its nodes are named a1, a2 and so on. `call` and `ask` go to its primary."""
 

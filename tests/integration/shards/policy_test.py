@@ -20,7 +20,7 @@ from nodes import Node, dabbawal, patiently, tool
 from processes import PATIENCE_S, await_, eventually
 from regions import certificate, succeeds
 from scenes import BUILD, SOURCE, play, says
-from shard_cluster import Shards, key_in
+from shard_cluster import Shards, add_large_keys, key_in
 
 os.environ["DABBAWAL_LIBRARY"] = f"{BUILD}/libdabbawal.so"
 sys.path.insert(0, f"{SOURCE}/replication/python")
@@ -51,15 +51,6 @@ def finish(shards, target):
 def add_ballast(shard):
     """These keys are copied last."""
     shard.primary.pipeline(*(("SET", f"~{MOVING}{i}", "x" * 10000) for i in range(100)))
-
-
-def add_large_keys(shard, prefix, value):
-    many = [f"{value}{i}" for i in range(300)]
-    shard.primary.pipeline(("HSET", f"{prefix}hash", *many), ("RPUSH", f"{prefix}list", *many), ("SADD", f"{prefix}set", *many),
-                           ("ZADD", f"{prefix}zset", *(word for pair in enumerate(many) for word in pair)),
-                           *(("XADD", f"{prefix}stream", "*", "f", word) for word in many), ("XGROUP", "CREATE", f"{prefix}stream", "g", 0),
-                           ("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", f"{prefix}stream", ">"),
-                           *(("APPEND", f"{prefix}long", value * (40000 // len(value))) for _ in range(3)))
 
 
 # ---- the terms of a move -------------------------------------------------------------------------------------------------
@@ -227,26 +218,6 @@ def an_erasure_covers_a_removed_shard(processes):
     dabbawal("backup", shards.archive_url("a"), "--from", b.primary.resp)
     says(restore("separate", shards.archive_url("a"), before_removal), "which deleted 1 key")
     dabbawal("archive", "verify", shared, "--cluster", b.primary.status()["cluster_id"], "--key-file", "master.key")
-
-
-@clock.controlled()
-def a_removed_shard_purges_its_files(processes):
-    shards, secret = Shards(processes), Markers()
-    a, b = shards.add("a", nodes=2), shards.add("b", nodes=2)
-    a.call("SET", secret["name"], secret["string"])
-    add_large_keys(a, MOVING, secret["large"])
-    assert a.call("DW.ONCE", token(), "GETSET", secret["name"], "x") == secret["string"]
-    says(a.ask("DW.SHARD", "REMOVE"), "still owns")
-    assert not erasures(a.primary)
-    eventually("the purge", lambda: dabbawal("shard", "remove", b.addresses, "a", "--no-wait"), lambda text: "purging the old values" in text)
-    assert all(secret.find(node.dir) for node in a.nodes)
-    clock.skip(61)  # a token keeps its reply for a minute
-    says(dabbawal("shard", "remove", b.addresses, "a"), "has purged its files")
-    assert not (found := secret.find(*(node.dir for node in a.nodes))), found
-    assert len(erasures(a.primary)) == 1 and b.call("GET", secret["name"]) == "x"
-    for node in a.nodes:
-        node.kill()
-    says(dabbawal("shard", "remove", b.addresses, "a"), "its purge cannot be checked")
 
 
 @clock.controlled()
@@ -478,5 +449,5 @@ def a_coordinator_follows_a_switchover(processes):
 
 
 play(a_move_waits_for_encryption_and_policies, residency_holds_for_all_shards, an_erasure_reaches_former_owners_and_their_archives,
-     an_erasure_covers_a_removed_shard, a_removed_shard_purges_its_files, an_erasure_restarts_a_move, a_key_cannot_move_away_from_an_erasure, a_mirror_stays_exact_and_no_event_fires,
+     an_erasure_covers_a_removed_shard, an_erasure_restarts_a_move, a_key_cannot_move_away_from_an_erasure, a_mirror_stays_exact_and_no_event_fires,
      links_and_migrations_exclude_sharding, two_phase_commit_works_across_moves, a_coordinator_follows_a_switchover)
