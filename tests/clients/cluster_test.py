@@ -1,6 +1,8 @@
 """Runs Redis Cluster clients while slots move and primaries fail. They have their default settings, apart from longer timeouts.
 
-usage: cluster_test.py SOURCE_DIR BUILD_DIR [SCENE...]
+usage: [DW_GO_REDIS=GOPATH] [DW_JEDIS=CLASS_PATH] cluster_test.py SOURCE_DIR BUILD_DIR [SCENE...]
+
+The variables replace the versions that `./dw setup full` installs: with another go-redis 9, and with Jedis 5.2 or later.
 
 Each program in cluster/ takes the first shard's ports, its own name and, for TLS, a CA file and the password of root. It repeats
 several jobs at once, and prints "JOB ok" or "JOB error TEXT" after each round. A round uses new keys, so an error does not spoil the
@@ -13,6 +15,7 @@ its last slot, because node-redis then closes its connections to that shard with
 
 import collections
 import concurrent.futures
+import functools
 import itertools
 import os
 import subprocess
@@ -21,27 +24,49 @@ import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from beside_redis import peer_path
+from cache import cache_directory
 from nodes import Refused, read_reply, run
 from processes import HOST, await_, eventually
 from scenes import BUILD, SOURCE, has_npm_packages, play, skip
 from shard_cluster import PASSWORD, Shards, key_slot
 
-PROGRAMS = f"{SOURCE}/tests/clients/cluster"
+PROGRAMS, PEERS = f"{SOURCE}/tests/clients/cluster", f"{SOURCE}/build/peers"
 FIXED_KEYS = 40  # fixed:N has the value N
 JOBS = {"commands", "pipeline", "transaction", "script", "pop", "scan", "replica", "publish", "subscribe", "spublish", "ssubscribe"}
 
 
+def go_redis():
+    supplied, installed, program = os.environ.get("DW_GO_REDIS"), f"{PEERS}/go-redis", f"{BUILD}/clients/go_redis"
+    if not os.path.exists(go := f"{PEERS}/go/bin/go") or not (supplied or os.path.exists(installed)):
+        skip("go-redis 9 is not installed; run ./dw setup full")
+        return {}
+    run(go, "build", "-trimpath", "-o", program, f"{PROGRAMS}/go_redis.go", timeout=None,  # with -trimpath, checkouts share the cache
+        env={"GO111MODULE": "off", "GOPATH": supplied or installed, "GOCACHE": str(cache_directory("go") or f"{BUILD}/go-cache"), "CGO_ENABLED": "0"})
+    return {"go-redis": ([program], JOBS)}
+
+
+def jedis():
+    supplied, installed, classes = os.environ.get("DW_JEDIS"), f"{PEERS}/jedis", f"{BUILD}/clients/jedis"
+    if not supplied and not os.path.exists(installed):
+        skip("Jedis is not installed; run ./dw setup full")
+        return {}
+    path, quick_start = supplied or f"{installed}/*", ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+    run("javac", *(f"-J{flag}" for flag in quick_start), "-cp", path, "-d", classes, f"{PROGRAMS}/JedisJobs.java", timeout=None)
+    return {"jedis": (["java", *quick_start, "-cp", f"{classes}:{path}", "JedisJobs"], JOBS if supplied else JOBS - {"replica"})}
+
+
+@functools.cache
 def libraries():
     """Returns the command and the jobs of each."""
     found = {"redis-py-4": (["/usr/bin/python3", f"{PROGRAMS}/redis_py.py"], JOBS - {"transaction", "scan", "replica", "spublish", "ssubscribe"})}
-    if os.path.exists(python := f"{SOURCE}/build/peers/redis-py/bin/python"):
+    if os.path.exists(python := f"{PEERS}/redis-py/bin/python"):
         found["redis-py-7"] = [python, f"{PROGRAMS}/redis_py.py"], JOBS
     else:
         skip("redis-py 7 is not installed; run ./dw setup full")
     if has_npm_packages():
         for name in "ioredis", "node_redis":
             found[name] = ["env", f"NODE_PATH={BUILD}/clients/node_modules", "node", f"{PROGRAMS}/{name}.js"], JOBS
-    return found
+    return found | go_redis() | jedis()
 
 
 class Application(threading.Thread):
