@@ -8,8 +8,8 @@ Each program in cluster/ takes the first shard's ports, its own name and, for TL
 several jobs at once, and prints "JOB ok" or "JOB error TEXT" after each round. A round uses new keys, so an error does not spoil the
 next one. The test feeds the job "pop", which therefore is blocked during each move.
 
-A move must cause no error. A killed primary may, but all jobs must then recover without a restart. No shard gives away
-its last slot, because node-redis then closes its connections to that shard with requests in flight.
+A move or a switchover must cause no error. A killed primary may, but all jobs must then recover without a restart.
+cluster/README.md lists the libraries' own limits, which the programs and the scenes avoid.
 """
 # test: lua npm seconds=30
 
@@ -18,6 +18,7 @@ import concurrent.futures
 import functools
 import itertools
 import os
+import re
 import subprocess
 import sys
 import threading
@@ -25,8 +26,8 @@ import threading
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from beside_redis import peer_path
 from cache import cache_directory
-from nodes import Refused, read_reply, run
-from processes import HOST, await_, eventually
+from nodes import Refused, dabbawal, patiently, read_reply, run
+from processes import HOST, PATIENCE_S, await_, eventually
 from scenes import BUILD, SOURCE, has_npm_packages, play, skip
 from shard_cluster import PASSWORD, Shards, key_slot
 
@@ -69,6 +70,11 @@ def libraries():
     return found | go_redis() | jedis()
 
 
+def switch_over(shard):
+    new = shard.followers[0]
+    dabbawal("switchover", shard.primary.address, new.address, *patiently(new))
+
+
 class Application(threading.Thread):
     """Runs one program, and counts its rounds."""
 
@@ -99,14 +105,16 @@ class Applications:
             for n in range(FIXED_KEYS):
                 client.call("SET", f"fixed:{n}", n)
         self.all = [Application(shards, name, *library) for name, library in libraries().items() if name != without]
-        self.expect_no_error("the start")
+        self.await_rounds("the start")
 
-    def await_rounds(self, event, may_fail):
-        """Waits until each job has had two good rounds in a row. The second has begun after the event."""
+    def await_rounds(self, event, tolerated=None):
+        """Waits until each job has had two good rounds in a row. The second has begun after the event.
+
+        All errors must match the pattern `tolerated`."""
         def behind():
             assert all(app.process.poll() is None for app in self.all), f"a program has ended after {event}"
             errors = collections.Counter(error for app in self.all for error in app.errors)
-            assert may_fail or not errors, f"errors after {event}: {errors}"
+            assert all(tolerated and re.search(tolerated, error) for error in errors), f"errors after {event}: {errors}"
             late = [(app.name, job) for app in self.all for job in app.jobs if app.streaks[job] < 2]
             for queue in (f"{name}:queue" for name, job in late if job == "pop"):
                 if not client.call("LLEN", queue):
@@ -118,24 +126,29 @@ class Applications:
         with self.shards.client() as client:
             eventually(f"all jobs to go on after {event}", behind, lambda late: not late)
 
-    def expect_no_error(self, event):
-        self.await_rounds(event, may_fail=False)
-
     def move(self, slots, target):
         """Leaves it to the nodes to tell each other."""
         self.shards.plan(slots, target)
         self.shards.await_moves(target)
-        self.expect_no_error(f"the move of {slots} to {target.name}")
+        self.await_rounds(f"the move of {slots} to {target.name}")
 
     def fail_over(self, shard):
         old = shard.primary
         shard.fail_over()
         self.shards.await_agreement()
-        self.await_rounds(f"the failover of {shard.name}", may_fail=True)
+        self.await_rounds(f"the failover of {shard.name}", tolerated=".")
         shard.rejoin(old)
         self.shards.await_agreement()
-        self.await_rounds(f"the return of {old.name}", may_fail=True)
+        self.await_rounds(f"the return of {old.name}", tolerated=".")
         print(f"errors in the failover of {shard.name}:", {app.name: len(app.errors) for app in self.all})
+        for app in self.all:
+            app.errors.clear()
+
+    def switch_over(self, shard):
+        """When they update their maps, node-redis and Jedis can close connections that another job still uses."""
+        switch_over(shard)
+        self.shards.await_agreement()
+        self.await_rounds(f"the switchover in {shard.name}", tolerated="Disconnects client|Pool not open")
         for app in self.all:
             app.errors.clear()
 
@@ -147,11 +160,13 @@ def reads_served(node):
 def libraries_follow_moves_and_failovers(processes):
     shards = Shards(processes, "--auto-rejoin", etcd=True)
     a, b = shards.start("a", "b", nodes=3)
+    shards.move(16383, b)  # Jedis 7 needs one of the primaries that it has seen at its start
     applications = Applications(shards, without="redis-py-4")  # it never updates the role of a node that it knows
-    applications.move("8192-16383", b)  # the libraries have not heard of a shard without slots
+    applications.move("8192-16383", b)
     applications.move("1-8191", b)
     applications.move("4096-12287", a)
     eventually("reads at the followers", lambda: [sum(map(reads_served, shard.followers)) for shard in shards], all)
+    applications.switch_over(b)
     applications.fail_over(a)
     applications.move("1-4095", a)
     applications.move("1-16383", b)
@@ -161,7 +176,7 @@ def libraries_follow_moves_with_tls_and_users(processes):
     shards = Shards(processes, tls=True)
     a, b = shards.start("a", "b")
     applications = Applications(shards)
-    applications.move("8192-16383", b)
+    applications.move("8192-16383", b)  # the libraries have not heard of a shard without slots
     applications.move("1-8191", b)
     applications.move("0-16382", a)
 
@@ -195,14 +210,10 @@ def a_pipeline_is_served_up_to_its_first_redirect(processes):
     sender.result()
 
 
-def tools_follow_moves_and_failovers(processes):
+def redis_cli_follows_moves_and_failovers(processes):
     def redis_cli(node, *commands):
         output = run("redis-cli", "-c", "-p", node.resp, stdin="".join(f"{command}\n" for command in commands))
         return [line for line in output.splitlines() if not line.startswith("-> Redirected")]
-
-    def count():
-        with shards.client() as client:
-            return sum(int(client.call("GET", key)) for shard in shards for key in shard.call("KEYS", "counter:*"))
 
     shards = Shards(processes)
     a, b = shards.add("a", nodes=3), shards.add("b")
@@ -215,18 +226,49 @@ def tools_follow_moves_and_failovers(processes):
     shards.await_agreement()
     assert redis_cli(b.primary, "INCR bar", "INCR foo") == ["3", "4"]
 
+
+def the_benchmark_follows_moves_and_a_switchover(processes):
+    """As with Valkey, it knows only the nodes that it connects to at its start, and exits if one of them is killed."""
+    def start(name, *flags):
+        return processes.run(name, program, "--cluster", "-h", HOST, "-p", b.primary.resp, "-c", 4, "--rps", 300, "-t", "incr", "-n", 10**9, "-q", *flags)
+
+    def await_writes():
+        """The benchmark counts a MOVED as a request, so this asks each primary."""
+        def positions():
+            assert benchmark.poll() is None, "the benchmark has ended"
+            return [shard.primary.status()["commit_lsn"] for shard in shards]
+
+        before = positions()
+        eventually("writes at each shard", positions, lambda now: all(lsn > then + 25 for lsn, then in zip(now, before, strict=True)))
+
     program = f"{os.path.dirname(peer_path('valkey'))}/valkey-benchmark"
     if not os.path.exists(program):
         skip("Valkey is not installed; run ./dw setup full")
         return
-    benchmark = processes.run("benchmark", program, "--cluster", "-h", HOST, "-p", b.primary.resp, "-c", 4, "--rps", 300, "-t", "incr", "-n", 10**9, "-q")
+    shards = Shards(processes)
+    a, b = shards.add("a", nodes=3), shards.add("b")
+    shards.move("8192-16383", b)
+    shards.await_agreement()
+    benchmark = start("primaries")
+    await_writes()
     for slots, target in ("0-4095", b), ("12288-16383", a), ("0-4095", a):
         shards.move(slots, target)
-        before = count()
-        eventually("more requests", count, lambda now, before=before: now > before + 50 or benchmark.poll() is not None)
-        assert benchmark.poll() is None
+        await_writes()
+
+    benchmark.kill()
+    benchmark.wait()
+    benchmark = start("all-nodes", "--rfr", "all")
+    await_writes()
+    switch_over(a)
+    await_writes()
+
+    a.fail_over()
+    assert benchmark.wait(PATIENCE_S) == 1
+    shards.await_agreement()
+    benchmark = start("after-the-failover")
+    await_writes()
 
 
 if __name__ == "__main__":
     play(libraries_follow_moves_and_failovers, libraries_follow_moves_with_tls_and_users, a_pipeline_is_served_up_to_its_first_redirect,
-         tools_follow_moves_and_failovers)
+         redis_cli_follows_moves_and_failovers, the_benchmark_follows_moves_and_a_switchover)

@@ -6,6 +6,7 @@
 import java.io.FileInputStream;
 import java.security.KeyStore;
 import java.security.cert.CertificateFactory;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
@@ -25,6 +26,7 @@ import redis.clients.jedis.util.JedisClusterCRC16;
 public class JedisJobs {
     static final int FIXED_KEYS = 40, PAUSE_MS = 100;
     static final int TIMEOUT_MS = 60000; // for a busy machine
+    static final Duration RETRY_TIME = Duration.ofSeconds(10); // the default, which would grow with the timeout; Jedis may sleep this long
 
     /** Gets a new key and the round's number. A round that returns false counts neither way. */
     interface Job {
@@ -44,12 +46,12 @@ public class JedisJobs {
         if (arguments.length > 2) {
             options.ssl(true).sslSocketFactory(trusting(arguments[2]).getSocketFactory()).user("root").password(arguments[3]);
         }
-        client = new JedisCluster(seeds, options.build());
+        client = new JedisCluster(seeds, options.build(), JedisCluster.DEFAULT_MAX_ATTEMPTS, RETRY_TIME);
         repeat("commands", JedisJobs::commands);
         repeat("pipeline", JedisJobs::pipeline);
         repeat("transaction", JedisJobs::transaction);
         repeat("script", (key, round) -> expect(client.eval("redis.call('INCR', KEYS[1]) return redis.call('GETDEL', KEYS[1])", 1, key), "1"));
-        repeat("pop", (key, round) -> expect(client.blpop(0, name + ":queue").get(1), "work"));
+        repeat("pop", JedisJobs::pop);
         repeat("scan", JedisJobs::scan);
         repeat("publish", (key, round) -> client.publish(name + ":news", "hello") >= 0);
         repeat("spublish", (key, round) -> client.spublish(name + ":local", "hello") >= 0);
@@ -60,7 +62,7 @@ public class JedisJobs {
         } catch (NoSuchMethodException error) {
             return; // Jedis reads at replicas since version 5.2
         }
-        var replicas = new JedisCluster(seeds, options.build()) {
+        var replicas = new JedisCluster(seeds, options.build(), JedisCluster.DEFAULT_MAX_ATTEMPTS, RETRY_TIME) {
             Object getAtReplica(String key) throws ReflectiveOperationException {
                 return JedisCluster.class.getMethod("executeCommandToReplica", CommandObject.class).invoke(this, commandObjects.get(key));
             }
@@ -136,6 +138,12 @@ public class JedisJobs {
         expect(replies, List.of("OK", 1L));
         expect(client.getDel(from), "9");
         return expect(client.getDel(to), "1");
+    }
+
+    /** Jedis does not follow a MOVED that comes after its time for retries. */
+    static boolean pop(String key, int round) {
+        List<String> reply = client.blpop(3, name + ":queue");
+        return reply != null && expect(reply.get(1), "work");
     }
 
     /** As in Redis, a scan can miss or repeat keys that move. */

@@ -97,8 +97,10 @@ def ssubscribe(client, _key):
     client.exists(f"{NAME}:local")  # the library does not follow a MOVED in reply to SSUBSCRIBE
     with contextlib.suppress(redis.exceptions.MovedError), client.pubsub() as subscriber:
         subscriber.ssubscribe(f"{NAME}:local")
-        while (message := subscriber.get_sharded_message(timeout=1) or {"type": None})["type"] != "sunsubscribe":
-            if message["type"] == "smessage" and expect(message["data"], "hello"):
+        while (message := subscriber.get_sharded_message() or {"type": None})["type"] != "sunsubscribe":
+            if not message["type"]:
+                time.sleep(PAUSE_S)  # the library ignores a timeout here
+            elif message["type"] == "smessage" and expect(message["data"], "hello"):
                 report("ssubscribe ok")
 
 
