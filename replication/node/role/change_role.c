@@ -92,6 +92,15 @@ int change_role_promote(dw_engine *e, const dw_promote_options *opt, bool was_la
   return role_call(e, &r);
 }
 
+bool change_role_is_promoting(dw_engine *e) {
+  struct node *n = engine_replication(e);
+  if (!n) return false;
+  pthread_mutex_lock(&n->role_mu);
+  const bool is_promoting = n->asked && n->asked->promote && !n->asked->done;
+  pthread_mutex_unlock(&n->role_mu);
+  return is_promoting;
+}
+
 static int take_address(struct role_request *r, const char *primary) {
   int rc = address_check_peer(primary);
   if (rc == DW_OK && strlen(primary) >= sizeof r->primary)

@@ -1,4 +1,4 @@
-/* The role changes that only the failover driver asks for. The others are in dabbawal.h. */
+/* The calls for role changes that only the failover driver and the server use. The others are in dabbawal.h. */
 #ifndef DW_REPLICATION_NODE_CHANGE_ROLE_H
 #define DW_REPLICATION_NODE_CHANGE_ROLE_H
 
@@ -14,6 +14,9 @@ int change_role_fetch(dw_engine *, const char *source);
 
 /* dw_promote for failover. If this node was the last primary, voters that have no data need not promise. */
 int change_role_promote(dw_engine *, const dw_promote_options *, bool was_last_primary);
+
+/* Returns true while this node works on its own promotion, which may still fail. Any thread; takes short locks. */
+bool change_role_is_promoting(dw_engine *);
 
 /* look.c, in the loop thread. Makes a follower ask its peers for their log positions. Returns true if an earlier answer
  * shows a longer log than its own, and sets `address` to the peer with the longest. Running primaries do not count. */

@@ -106,6 +106,19 @@ def fenced_primary(processes):
         says(replies(sentinel_client, "ROLE", f"SET {LOW} 2")[1], "FENCED")
 
 
+def candidate_waits(processes):
+    """In a switchover, the former primary redirects to the candidate, which must not send the client back at once."""
+    (a,) = Shards(processes).start("a", nodes=3)
+    primary, (candidate, other) = a.primary, a.followers
+    primary.freeze()
+    other.freeze()
+    with candidate.connect() as promoting:
+        promoting.send("DW.PROMOTE TIMEOUT 600000")
+        candidate.await_log("starting promotion")
+        start = time.monotonic()
+        assert candidate.ask("GET", LOW) == moved(LOW, primary) and time.monotonic() - start > 2.9
+
+
 def topology(processes):
     import redis
     shards = Shards(processes)
@@ -266,4 +279,4 @@ def publish(processes):
         says(narrow.ask("DW.RELAY", ""), "NOPERM", "all channels")
 
 
-play(redirects, fenced_primary, topology, slot_leaves, hand_over, stalled_hand_over, publish)
+play(redirects, fenced_primary, candidate_waits, topology, slot_leaves, hand_over, stalled_hand_over, publish)

@@ -2,6 +2,7 @@
 #include "replication/server/resp/shards/redirect.h"
 
 #include "engine/collections/encoding.h"
+#include "replication/node/role/change_role.h"
 #include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/dispatch.h"
@@ -174,10 +175,10 @@ static enum redirect_verdict follow_route(struct conn *c, struct route_facts fac
   }
   if (route == ROUTE_HERE) return REDIRECT_NONE;
   if (route == ROUTE_WAIT && wait_for_slot(c)) return REDIRECT_WAITS;
-  if (route == ROUTE_WAIT)
+  if (route == ROUTE_WAIT && !(facts.needs_primary && *topology_own_primary(c->l)))
     reply_waited_in_vain(c, facts.needs_primary);
   else
-    reply_rc(c, route == ROUTE_PRIMARY ? DW_READ_ONLY : DW_WRONG_SHARD,
+    reply_rc(c, route == ROUTE_OWNER ? DW_WRONG_SHARD : DW_READ_ONLY,
              &(struct dw_message){.slot = c->cluster.used.slot});
   return REDIRECT_REFUSED;
 }
@@ -206,7 +207,8 @@ static enum redirect_verdict check(struct conn *c, const struct cmd *cmd, const 
   if (!r.used.any) /* a script may still use an arriving slot */
     return r.has_script && !is_queued && topology_awaits_hand_over(c) ? REDIRECT_WAITS : REDIRECT_NONE;
   struct route_facts facts = {r.service, needs_other_node(c, cmd, r.writes), .is_queued = is_queued};
-  facts.knows_primary = facts.needs_primary && *topology_own_primary(c->l);
+  /* In a switchover, the former primary redirects to the candidate before that is promoted. */
+  facts.knows_primary = facts.needs_primary && !change_role_is_promoting(c->s->e) && *topology_own_primary(c->l);
   facts.has_token = r.service != SLOT_SERVED && (is_wrapped || has_token(c, cmd, spec, is_exec));
   return follow_route(c, facts);
 }
