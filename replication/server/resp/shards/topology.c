@@ -95,9 +95,12 @@ static struct shard_node node_at(uint64_t id, const char *address, dw_lsn applie
   return node;
 }
 
-/* The cached view may be older than a change of roles, but it must not contradict a MOVED reply. */
+/* The cached view may be older than a change of roles, but it must not contradict a MOVED reply. The former primary
+ * stays in it, because clients close their connections to a node that is not listed. */
 static void update_primary(const dw_status *v, struct shard_view *view) {
   const char *address = primary_in(v);
+  if (view->is_reachable && view->primary.id && view->follower_count < SHARD_VIEW_FOLLOWERS)
+    view->followers[view->follower_count++] = view->primary; /* topology_shard skips it if it still is the primary */
   if (view_is_master(v)) {
     view->primary = node_at(v->node_id, address, v->applied_lsn);
     view->epoch = v->epoch;
