@@ -11,7 +11,7 @@ next one. The test feeds the job "pop", which therefore is blocked during each m
 A move or a switchover must cause no error. A killed primary may, but all jobs must then recover without a restart.
 cluster/README.md lists the libraries' own limits, which the programs and the scenes avoid.
 """
-# test: lua npm seconds=30
+# test: lua npm seconds=45
 
 import collections
 import concurrent.futures
@@ -41,7 +41,8 @@ def go_redis():
     if not os.path.exists(go := f"{PEERS}/go/bin/go") or not (supplied or os.path.exists(installed)):
         skip("go-redis 9 is not installed; run ./dw setup full")
         return {}
-    run(go, "build", "-trimpath", "-o", program, f"{PROGRAMS}/go_redis.go", timeout=None,  # with -trimpath, checkouts share the cache
+    # With -trimpath, checkouts share the cache. Without optimization, the first build needs a third of the time.
+    run(go, "build", "-trimpath", "-gcflags=all=-N -l -dwarf=false", "-o", program, f"{PROGRAMS}/go_redis.go", timeout=None,
         env={"GO111MODULE": "off", "GOPATH": supplied or installed, "GOCACHE": str(cache_directory("go") or f"{BUILD}/go-cache"), "CGO_ENABLED": "0"})
     return {"go-redis": ([program], JOBS)}
 
