@@ -48,7 +48,9 @@ public class JedisJobs {
         }
         client = new JedisCluster(seeds, options.build(), JedisCluster.DEFAULT_MAX_ATTEMPTS, RETRY_TIME);
         repeat("commands", JedisJobs::commands);
-        repeat("pipeline", JedisJobs::pipeline);
+        // If another thread updates the map, the library can send one key's commands to two nodes, out of order.
+        var unshared = new JedisCluster(seeds, options.build(), JedisCluster.DEFAULT_MAX_ATTEMPTS, RETRY_TIME);
+        repeat("pipeline", (key, round) -> pipeline(unshared, key));
         repeat("transaction", JedisJobs::transaction);
         repeat("script", (key, round) -> expect(client.eval("redis.call('INCR', KEYS[1]) return redis.call('GETDEL', KEYS[1])", 1, key), "1"));
         repeat("pop", JedisJobs::pop);
@@ -95,7 +97,8 @@ public class JedisJobs {
         return expect(client.getDel(key), "1");
     }
 
-    static boolean pipeline(String prefix, int round) {
+    static boolean pipeline(JedisCluster client, String prefix) {
+        expect(client.exists(prefix), false); // only single commands update the map after a failover
         List<Response<Long>> replies = new ArrayList<>();
         try (var batch = client.pipelined()) {
             for (int n = 0; n < 12; n++) {
