@@ -57,10 +57,22 @@ struct erasure {
   } peers[ERASURE_MAX_CLUSTERS];
 };
 
-/* The id of an erasure that only purges files ends with these bytes. It names no key, so a restore ignores it. */
+/* Shards have three special kinds of records, whose ids end with these texts. README.md describes them. */
 #define PURGE_ID_SUFFIX "no keys."
+#define INHERITED_ID_SUFFIX "earlier."
+#define REMOVAL_ID_SUFFIX "removed."
+static inline bool erasure_id_ends(const struct hash128 *id, const char *suffix) {
+  return memcmp(id->b + 8, suffix, 8) == 0;
+}
+static inline struct hash128 erasure_id_with(struct hash128 id, const char *suffix) {
+  memcpy(id.b + 8, suffix, 8);
+  return id;
+}
 static inline bool erasure_id_is_purge(const struct hash128 *id) {
-  return memcmp(id->b + 8, PURGE_ID_SUFFIX, 8) == 0;
+  return erasure_id_ends(id, PURGE_ID_SUFFIX);
+}
+static inline bool erasure_id_is_special(const struct hash128 *id) {
+  return erasure_id_is_purge(id) || erasure_id_ends(id, INHERITED_ID_SUFFIX) || erasure_id_ends(id, REMOVAL_ID_SUFFIX);
 }
 
 size_t erasure_encode(const struct erasure *, uint8_t out[ERASURE_RECORD_MAX_BYTES]);

@@ -457,7 +457,8 @@ static int apply_erasures(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, DW_PRIMARY, &e);
   if (rc) return rc;
-  rc = close_engine(e, erasures_reapply(e, end->erasures, end->concurrent, &end->erased));
+  rc = erasures_choose_for_removed(e, &end->of_deployment, end->erasures);
+  rc = close_engine(e, rc ? rc : erasures_reapply(e, end->erasures, end->concurrent, &end->erased));
   if (rc == DW_OK) rc = rewrite_store(r);
   return rc ? rc : env_remove_tree(r->env, r->log);
 }
@@ -480,7 +481,7 @@ static void keep_unapplied(dw_engine *e, struct buf *names) {
 
 static bool has_erasures(const struct restore_dir *r, const struct restore_dir_end *end) {
   return end->erasures && !end->no_commits &&
-         (r->has_erased || erasure_set_count(end->erasures) ||
+         (r->has_erased || erasure_set_count(end->erasures) || end->of_deployment.list.len ||
           (end->concurrent && erasure_set_count(&end->concurrent->set)));
 }
 

@@ -57,16 +57,17 @@ struct erasure_name {
 };
 
 struct restore_dir_end {
-  uint64_t time_ns; /* in: the recovery target time; no restored commit is later */
-  bool rejoin;      /* in: true for a follower of the old cluster, false for the primary of a new one */
-  bool stands;      /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
-  bool no_commits;  /* in: do not add the commits that start to encrypt the log of a plain cluster */
-  const struct erasure_set *erasures;     /* in: those to apply unless the data has them; may be NULL */
-  struct concurrent_erasures *concurrent; /* in and out: more of them; may be NULL */
-  struct reapplied_erasures erased;       /* out */
-  struct buf unapplied;                   /* in: struct erasure_name; out: those that the directory lacks */
-  struct buf prepared;                    /* out: the dw_token of each prepared transaction; the caller frees it */
-  struct hash128 cluster;                 /* out, like the next two fields */
+  uint64_t time_ns;             /* in: the recovery target time; no restored commit is later */
+  bool rejoin;                  /* in: true for a follower of the old cluster, false for the primary of a new one */
+  bool stands;                  /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
+  bool no_commits;              /* in: do not add the commits that start to encrypt the log of a plain cluster */
+  struct erasure_set *erasures; /* in: those to apply unless the data has them; may be NULL */
+  struct removed_shard_erasures of_deployment; /* in: those of them that apply are added to `erasures` */
+  struct concurrent_erasures *concurrent;      /* in and out: more of them; may be NULL */
+  struct reapplied_erasures erased;            /* out */
+  struct buf unapplied;                        /* in: struct erasure_name; out: those that the directory lacks */
+  struct buf prepared;                         /* out: the dw_token of each prepared transaction; the caller frees it */
+  struct hash128 cluster;                      /* out, like the next two fields */
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */
 };

@@ -7,6 +7,7 @@
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/write_trigger.h"
 #include "engine/core/access.h"
+#include "engine/erasure/interface/inherited.h"
 #include "engine/format/features.h"
 #include "engine/role/history.h"
 #include "engine/shard/state.h"
@@ -96,15 +97,29 @@ static bool is_repeatable(const struct shard_step *step) {
   return is_news ? !step->force : step->kind == SHARD_RESOLVE || step->kind == SHARD_CLEANED;
 }
 
+/* A removed shard's name can be used again, so the map alone would forget the cluster. A new shard learns of earlier
+ * removals from its first move, which also tells it their times. */
+static int note_removals(struct write_view *v, const struct shard_map *m, const bool was_removed[MAX_SHARDS],
+                         dw_batch *out) {
+  int rc = DW_OK;
+  for (unsigned i = 0; rc == DW_OK && i < m->count; i++)
+    if (i != m->self && m->shards[i].is_removed && !was_removed[i])
+      rc = inherited_note_removal(v, out, &m->shards[i].history.cluster_id, &m->deployment);
+  return rc;
+}
+
 /* Any other step is logged even if it changes nothing, because its first attempt may not have become safe. */
 int shard_decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct shard_step *step = arg;
   struct buf before = {0}, after = {0};
+  bool was_removed[MAX_SHARDS];
   struct shard_map *m;
   int rc = shard_map_in_log(v, &m);
   if (rc == DW_OK) rc = check_step(v, step, m);
   if (rc == DW_OK) rc = shard_map_encode(m, &before);
+  for (unsigned i = 0; rc == DW_OK && i < MAX_SHARDS; i++) was_removed[i] = !m->count || m->shards[i].is_removed;
   if (rc == DW_OK) rc = shard_map_step(m, step, shard_own_history(write_view_engine(v)), write_view_lsn(v));
+  if (rc == DW_OK) rc = note_removals(v, m, was_removed, out);
   if (rc == DW_OK) rc = shard_map_encode(m, &after);
   const bool is_same = slice_equal(buf_slice(&before), buf_slice(&after));
   if (rc == DW_OK && !(is_same && (is_repeatable(step) || !before.len))) rc = shard_map_put(v, m, out);

@@ -90,6 +90,7 @@ int export_open(dw_engine *e, const struct export_request *request, struct slot_
   x->target = request->target->shards[request->target->self];
   x->translator.source_tag = engine_value_tag(e);
   x->translator.out.tag = request->value_tag;
+  x->copy.sends_erasures = move_terms_take_erasures(request->terms);
   int rc = request->value_tag ? export_check(x, x->epoch) : dw_fail(DW_INVALID, "the target has no value tag");
   if (rc == DW_OK) rc = append_slice(&x->terms, request->terms);
   if (rc == DW_OK) rc = take_snapshot(x);

@@ -1,12 +1,13 @@
 /* Lists the part of a snapshot that belongs to the moving slots. See export_state.h. */
 #include "engine/collections/peek.h"
 #include "engine/collections/split_string.h"
+#include "engine/erasure/interface/inherited.h"
 #include "engine/shard/move/export_state.h"
 
 #define SCAN_RECORDS 50000u /* for one batch, however few of them it takes */
 
 /* Long writes that are in progress have elements, but no key yet, so NS_OWNERS comes first. */
-static const uint8_t parts[] = {NS_OWNERS, NS_USER, NS_TOKENS, NS_CLUSTER, NS_RESERVATIONS};
+static const uint8_t parts[] = {NS_OWNERS, NS_USER, NS_TOKENS, NS_CLUSTER, NS_RESERVATIONS, NS_ERASURES};
 
 /* The result of copying the iterator's record. */
 enum progress { RECORD_DONE, RECORD_GOES_ON };
@@ -103,15 +104,16 @@ int snapshot_copy_next(struct snapshot_copy *c, struct translator *t, size_t byt
   for (unsigned scanned = 0; rc == DW_OK && dw_iter_valid(c->it); dw_iter_next(c->it)) {
     enum progress p = RECORD_DONE;
     if (scanned++ == SCAN_RECORDS || t->out.body.len >= bytes) return DW_OK;
-    rc = ns == NS_OWNERS ? copy_unfinished(c, t, bytes, &p)
-         : ns == NS_USER ? copy_key(c, t, bytes, &p)
-                         : translate_record(t, ns, key_at(c->it), value_at(c->it));
+    rc = ns == NS_OWNERS     ? copy_unfinished(c, t, bytes, &p)
+         : ns == NS_USER     ? copy_key(c, t, bytes, &p)
+         : ns == NS_ERASURES ? inherited_export(key_at(c->it), value_at(c->it), &t->out)
+                             : translate_record(t, ns, key_at(c->it), value_at(c->it));
     if (p == RECORD_GOES_ON) return rc;
     c->scanned_keys += ns == NS_USER;
   }
   if (rc || (rc = dw_iter_status(c->it))) return rc;
   close_iter(&c->it);
-  if (++c->part == sizeof parts) snapshot_copy_free(c);
+  if (++c->part == sizeof parts || (parts[c->part] == NS_ERASURES && !c->sends_erasures)) snapshot_copy_free(c);
   return DW_OK;
 }
 

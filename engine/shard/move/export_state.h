@@ -10,7 +10,8 @@
 struct snapshot_copy {
   dw_snapshot *snapshot; /* NULL once it is sent */
   dw_lsn unfinished_bound;
-  unsigned part; /* selects the namespace */
+  bool sends_erasures; /* an older target would refuse them */
+  unsigned part;       /* selects the namespace */
   dw_iter *it;
   dw_iter *elements; /* of the current collection, if it takes several batches */
   struct buf owner;  /* that collection's owner record */

@@ -3,6 +3,7 @@
 
 #include "engine/collections/peek.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/erasure/interface/inherited.h"
 #include "engine/expiry/ttl.h"
 #include "engine/shard/state.h"
 #include "engine/txn/token_internal.h"
@@ -45,6 +46,7 @@ static bool accepts_record(const struct slot_import *i, struct slice key, const 
   struct token_record token;
   struct slice counter;
   if (op->type != OP_PUT) return false;
+  if (op->key[0] == NS_ERASURES) return inherited_is_valid(key, (struct slice){op->val, op->vlen});
   if (op->key[0] == NS_RESERVATIONS)
     return reservation_id_of_key(key.data, key.n, (uint8_t[RESERVATION_ID_BYTES]){0}) &&
            (!shard_reservation_key(op, &counter) || has_key(i, counter));
@@ -105,6 +107,8 @@ static int add_records(const struct slot_import *i, struct write_view *v, dw_bat
   for (size_t at = 0; rc == DW_OK && body_next_op(i->records.body.data, i->records.body.len, &at, &op) == DW_OK;) {
     if (op.key[0] == NS_RESERVATIONS)
       rc = add_reservation(v, out, &op);
+    else if (op.key[0] == NS_ERASURES)
+      rc = inherited_adopt(v, out, (struct slice){op.key + 1, op.klen - 1}, (struct slice){op.val, op.vlen});
     else if (op.key[0] == NS_CLUSTER && is_token_limit((struct slice){op.key + 1, op.klen - 1}))
       rc = token_raise_limit(v, out, op.key + 1, op.klen - 1, op.val);
     else

@@ -16,7 +16,7 @@ struct slot_import {
 
   /* These describe the batch that was loaded last. */
   dw_batch data;    /* the keys and collections, which are logged as they are */
-  dw_batch records; /* tokens and reservations, which depend on those that the target has */
+  dw_batch records; /* tokens, reservations and erasures, which depend on those that the target has */
   uint32_t features;
   uint64_t keys;     /* that it puts */
   bool has_ttl[256]; /* by a key's first byte */

@@ -12,6 +12,7 @@
 
 #define TERMS_VERSION 1u
 #define TERMS_ENCRYPTED 1u
+#define TERMS_TAKES_ERASURES 2u
 #define HEAD_BYTES 2u
 
 /* `dabbawal erase` repeats an erasure on each shard that has begun an attempt before all shards were erased. */
@@ -31,6 +32,10 @@ int move_terms_decode(struct slice bytes, struct move_terms *out) {
   return rc == DW_CORRUPT ? dw_fail(DW_INVALID, "the target's description of itself is not valid") : rc;
 }
 
+bool move_terms_take_erasures(struct slice bytes) {
+  return bytes.n >= HEAD_BYTES && bytes.data[1] & TERMS_TAKES_ERASURES;
+}
+
 static int await_erasures(const char *who, bool deleting) {
   if (!deleting) return DW_OK;
   return dw_fail(DW_CONFLICT,
@@ -39,7 +44,8 @@ static int await_erasures(const char *who, bool deleting) {
 }
 
 int move_terms_describe(dw_engine *target, struct buf *out) {
-  const uint8_t head[HEAD_BYTES] = {TERMS_VERSION, encryption_log_key(target) ? TERMS_ENCRYPTED : 0};
+  const uint8_t head[HEAD_BYTES] = {TERMS_VERSION,
+                                    TERMS_TAKES_ERASURES | (encryption_log_key(target) ? TERMS_ENCRYPTED : 0)};
   struct policy_record record = {0};
   struct buf rules = {0}, policies = {0};
   bool deleting;

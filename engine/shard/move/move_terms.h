@@ -17,6 +17,8 @@ struct move_terms {
  * DW_UNSUPPORTED (the bytes are from a newer release), DW_NO_MEMORY. */
 int move_terms_decode(struct slice, struct move_terms *out);
 
+bool move_terms_take_erasures(struct slice); /* true if the target stores inherited erasures. Pure */
+
 /* On the target. Appends its terms. Call it before an attempt, and again for the hand-over. Errors: DW_CONFLICT (no
  * attempt may begin yet, because of a recent erasure), DW_NO_MEMORY, and those of reading the store. */
 int move_terms_describe(dw_engine *target, struct buf *out);

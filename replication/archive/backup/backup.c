@@ -4,13 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/access.h"
 #include "engine/residency/residency.h"
 #include "replication/archive/backup/backup_due.h"
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/backup/backup_source.h"
 #include "replication/archive/log/archive_erasures.h"
-#include "replication/archive/log/removed_shards.h"
 #include "replication/util/sized_struct.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
@@ -286,9 +284,7 @@ static int own_erasures(void *ctx, uint64_t cursor, struct buf *page) {
 int backup_of_engine(dw_engine *e, struct bucket *bucket, const dw_backup_options *opt, dw_backup_result *out) {
   struct own own = {.e = e};
   const struct backup_source source = {&own, own_where, own_begin, own_read, own_goes_on, own_erasures};
-  const struct hash128 cluster = engine_cluster_id(e);
-  int rc = backup_from(engine_env(e), bucket, &source, opt, out);
-  if (rc == DW_OK) rc = removed_shards_put_own(e, bucket, &cluster);
+  const int rc = backup_from(engine_env(e), bucket, &source, opt, out);
   const struct dw_message why = dw_error_keep();
   backup_checkpoint_drop(own.copy);
   return dw_fail_again(rc, &why);

@@ -238,7 +238,6 @@ int archive_remove_cluster(struct bucket *bucket, const struct hash128 *cluster,
                {"log", &report->log_objects, &report->log_bytes},
                {"removed", NULL, NULL},
                {"erasures", NULL, NULL},
-               {"removed-shards", NULL, NULL},
                {"keys", NULL, NULL}};
   *report = (struct prune_report){0};
   bucket->locked_deletes = 0;

@@ -306,38 +306,24 @@ static void say_prepared(struct run *r, const struct buf *ids) {
   if (count > named) say(r, "`dabbawal prepared list` shows the other %zu", count - named);
 }
 
-struct other_erasures {
+struct other_clusters {
   struct run *run;
-  struct restore_point point;
-  struct erasure_set *later;
-  struct buf *names;
+  struct restore_dir_end *end;
 };
 
-/* A shard purges its files when it is removed, so its later data is not the deployment's. Each shard has its own data
- * keys; without them, each of its erasures gets a warning. */
-static int load_shards_erasures(const struct other_erasures *x, const struct hash128 *shard) {
-  const struct run *r = x->run;
-  struct key_ring *keys = NULL;
-  uint64_t removed_ms;
-  int rc = archive_erasures_last_purge(r->bucket, &r->opt->cluster, r->keys, &removed_ms);
-  if (rc || (removed_ms && removed_ms < x->point.time_ms)) return rc;
-  rc = key_ring_open(r->env, NULL, false, r->opt->key, &keys);
-  if (rc == DW_OK) rc = archive_keys_load(r->bucket, shard, keys);
-  if (rc == DW_OK || rc == DW_BAD_KEY)
-    rc = archive_erasures_load(r->bucket, shard, keys, x->point, r->opt->say, r->opt->arg, x->later, NULL, NULL);
-  key_ring_close(keys);
-  return rc;
-}
-
 /* Another cluster may be unrelated, or a copy for tests. So its erasures are only reported, unless the restored cluster
- * is a shard that was removed from its deployment. */
+ * was removed from its deployment. */
 static int visit_other_cluster(void *arg, const struct hash128 *cluster) {
-  const struct other_erasures *x = arg;
-  const size_t before = x->names->len;
-  int rc = archive_erasures_list(x->run->bucket, cluster, x->names);
-  if (rc || x->names->len == before) return rc;
-  rc = removed_shards_find(x->run->bucket, cluster, &x->run->opt->cluster);
-  return rc == DW_OK ? load_shards_erasures(x, cluster) : rc == DW_NOT_FOUND ? DW_OK : rc;
+  const struct other_clusters *x = arg;
+  struct run *r = x->run;
+  char id[33];
+  int rc = r->opt->rejoin ? DW_NOT_FOUND : removed_shard_find(r->bucket, cluster, &r->opt->cluster);
+  if (rc) return rc == DW_NOT_FOUND ? archive_erasures_list(r->bucket, cluster, &x->end->unapplied) : rc;
+  hash128_hex(cluster, id);
+  if (removed_shard_load(r->env, r->bucket, cluster, r->opt->key, &x->end->of_deployment))
+    say(r, "warning: cannot read the erasures of the shard with cluster id %s, so erased keys may be back: %s", id,
+        dw_error_keep().text);
+  return DW_OK;
 }
 
 static int load_erasures(struct run *r, struct erasure_set *later, struct restore_dir_end *end) {
@@ -346,8 +332,8 @@ static int load_erasures(struct run *r, struct erasure_set *later, struct restor
   const int rc = archive_erasures_load(r->bucket, &o->cluster, r->keys, point, o->say, o->arg, later, end->concurrent,
                                        &end->unapplied);
   if (rc) return rc;
-  if (catalog_other_clusters(r->bucket, &o->cluster, visit_other_cluster,
-                             &(struct other_erasures){r, point, later, &end->unapplied}))
+  end->of_deployment = (struct removed_shard_erasures){.cluster = o->cluster, .point_ms = point.time_ms};
+  if (catalog_other_clusters(r->bucket, &o->cluster, visit_other_cluster, &(struct other_clusters){r, end}))
     say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
   return goes_on(r);
 }
@@ -355,6 +341,11 @@ static int load_erasures(struct run *r, struct erasure_set *later, struct restor
 /* Prints one line for each cluster. */
 static void say_unapplied(struct run *r, const struct buf *names) {
   const struct erasure_name *all = (const struct erasure_name *)(const void *)names->data;
+  const char *of_other =
+      r->report->features & BLOCK_FEATURE_SHARDING
+          ? "If that cluster is another shard, this one had its own parts of them. Erase the keys again only if a "
+            "restore had replaced this cluster by then"
+          : "If that cluster has had the same data, for example through a restore, erase the keys again";
   char cluster[33], id[33];
   for (size_t first = 0, end = 0, count = names->len / sizeof *all; first < count; first = end) {
     while (end < count && hash128_eq(&all[end].cluster, &all[first].cluster)) end++;
@@ -362,9 +353,8 @@ static void say_unapplied(struct run *r, const struct buf *names) {
     hash128_hex(&all[first].id, id);
     say(r, "warning: %zu erasure%s of cluster %s, such as %s, %s not applied, so erased keys may be back. %s",
         end - first, end - first == 1 ? "" : "s", cluster, id, end - first == 1 ? "was" : "were",
-        !hash128_eq(&all[first].cluster, &r->opt->cluster)
-            ? "If that cluster has had the same data, for example through a restore, erase the keys again"
-        : r->opt->rejoin ? "The node erases them when it catches up with its cluster"
+        !hash128_eq(&all[first].cluster, &r->opt->cluster) ? of_other
+        : r->opt->rejoin                                   ? "The node erases them when it catches up with its cluster"
                          : "A failover may have lost that part of the history, or the archive lacks the log that shows "
                            "which values are newer; erase the keys again");
   }
@@ -395,6 +385,7 @@ static int finish(struct run *r) {
   if (rc == DW_OK) say_order(r, &end);
   if (rc == DW_OK) say_unapplied(r, &end.unapplied);
   if (rc == DW_OK) say_prepared(r, &end.prepared);
+  buf_free(&end.of_deployment.list);
   buf_free(&end.unapplied);
   buf_free(&end.prepared);
   buf_free(&erasures.bytes);

@@ -60,8 +60,8 @@ static bool judged(const struct verifier *v, dw_lsn last) {
 /* ---- unknown names ---- */
 
 static int see_folder(void *arg, const struct bucket_entry *entry) {
-  static const char *const ours[] = {"log/",        "index/", "removed/",  "base/",          "pieces/",
-                                     "unfinished/", "keys/",  "erasures/", "removed-shards/"};
+  static const char *const ours[] = {"log/",    "index/",      "removed/", "base/",
+                                     "pieces/", "unfinished/", "keys/",    "erasures/"};
   struct verifier *v = arg;
   for (size_t i = 0; i < sizeof ours / sizeof *ours; i++)
     if (strcmp(strchr(entry->name, '/') + 1, ours[i]) == 0) return DW_OK;

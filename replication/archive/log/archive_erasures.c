@@ -9,8 +9,8 @@
 #include "engine/encryption/encryption.h"
 #include "engine/encryption/key_usage.h"
 #include "engine/erasure/erasure.h"
+#include "engine/shard/shard.h"
 #include "replication/archive/log/object.h"
-#include "replication/archive/log/removed_shards.h"
 #include "replication/archive/log/unreadable.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
@@ -91,14 +91,26 @@ static bool parse_name(const char *at, struct erasure_name *name) {
   return archive_name_hash(&at, '\0', &name->id);
 }
 
-static int add_name(void *names, const struct bucket_entry *entry) {
+static bool is_special(const struct bucket_entry *entry) {
   struct erasure_name name;
-  if (!parse_name(entry->name, &name) || erasure_id_is_purge(&name.id)) return DW_OK;
-  return buf_append(names, &name, sizeof name);
+  return parse_name(entry->name, &name) && erasure_id_is_special(&name.id);
+}
+
+static int add_any_name(void *names, const struct bucket_entry *entry) {
+  struct erasure_name name;
+  return parse_name(entry->name, &name) ? buf_append(names, &name, sizeof name) : DW_OK;
+}
+
+static int add_name(void *names, const struct bucket_entry *entry) {
+  return is_special(entry) ? DW_OK : add_any_name(names, entry);
 }
 
 int archive_erasures_list(struct bucket *bucket, const struct hash128 *cluster, struct buf *names) {
   return bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, add_name, names);
+}
+
+int archive_erasures_list_all(struct bucket *bucket, const struct hash128 *cluster, struct buf *names) {
+  return bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, add_any_name, names);
 }
 
 /* ---- the node's own archive ------------------------------------------------------------------------ */
@@ -122,22 +134,45 @@ static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *clu
   return rc ? rc : put_object(bucket, record_name(cluster, &name), object.bytes, object.n);
 }
 
+/* Inherited records never change, so their number tells whether there are new ones. An unconfirmed shard may be a copy
+ * for tests, whose erasures must not apply to the original's removed shards. */
+static int upload_inherited(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, size_t *uploaded) {
+  struct erasure_page_header header = {0};
+  struct erasure_set set = {0};
+  struct buf page = {0};
+  int rc = shard_in_use(e) && shard_is_confirmed(e) ? erasures_inherited(e, &set) : DW_OK;
+  const size_t count = erasure_set_count(&set);
+  for (bool has_more = count && count != *uploaded; rc == DW_OK && has_more; has_more = header.cursor != 0) {
+    rc = archive_erasures_export(e, header.cursor, &page);
+    if (rc == DW_OK) rc = archive_erasures_import(bucket, cluster, &page, &header);
+  }
+  if (rc == DW_OK) *uploaded = count;
+  buf_free(&set.bytes);
+  buf_free(&page);
+  return rc;
+}
+
 void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster,
                              struct archived_erasures *a) {
   struct env *env = engine_env(e);
   struct erasure_set changed = {0};
   struct engine_positions now;
+  const uint64_t map_changes = shard_changes(e);
   engine_positions(e, &now);
+  if (map_changes != a->map_changes) a->map_lsn = now.tail.lsn; /* a shard map takes effect before it is applied */
+  a->map_changes = map_changes;
   if (now.applied.epoch != a->epoch) erasures_note_archived(e, a->lsn = 0); /* a failover may have reused the LSNs */
   a->epoch = now.applied.epoch;
   dw_lsn lsn = a->lsn;
   if (a->failing && env_mono_ns(env) < a->retry_ns) return;
   int rc = erasures_changed(e, NULL, &lsn, &changed);
-  if (rc == DW_OK && erasure_set_count(&changed)) rc = removed_shards_put_own(e, bucket, cluster);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&changed); i++) {
     const struct erasure *r = erasure_set_at(&changed, i);
     if (r->recorded_lsn > a->lsn || r->widened) rc = upload(e, bucket, cluster, r, &a->keys);
   }
+  if (rc == DW_OK && a->map_lsn && now.applied.lsn >= least(a->map_lsn, now.tail.lsn) &&
+      (rc = upload_inherited(e, bucket, cluster, &a->inherited)) == DW_OK)
+    a->map_lsn = 0;
   buf_free(&changed.bytes);
   if (rc && rc != DW_CLOSED && !a->failing)
     engine_log(e, DW_LOG_WARN, "cannot archive the record of an erasure; will retry: %s", dw_error_keep().text);
@@ -172,6 +207,7 @@ int archive_erasures_export(dw_engine *e, uint64_t cursor, struct buf *page) {
   dw_lsn lsn = 0, purged_lsn = 0;
   size_t i = 0;
   int rc = erasures_changed(e, NULL, &lsn, &all);
+  if (rc == DW_OK) rc = erasures_inherited(e, &all);
   const struct archived_history history = current_history(e);
   const size_t count = erasure_set_count(&all);
   if (count) qsort(all.bytes.data, count, sizeof(struct erasure), by_cursor);
@@ -212,7 +248,7 @@ int archive_erasures_import(struct bucket *bucket, const struct hash128 *cluster
   if (get_u64(next.data) && get_u64(next.data) <= header->cursor) return malformed_page();
   *header = (struct erasure_page_header){get_u64(next.data), get_u64(next.data + 8), next.data[16] != 0};
   int rc = ring.n ? archive_keys_put_if_new(bucket, cluster, ring.data, ring.n) : DW_OK;
-  if (rc == DW_OK && rest.n) rc = archive_erasures_list(bucket, cluster, &stored);
+  if (rc == DW_OK && rest.n) rc = archive_erasures_list_all(bucket, cluster, &stored);
   const size_t count = stored.len / sizeof name;
   if (count) qsort(stored.data, count, sizeof name, by_name);
   while (rc == DW_OK && rest.n) {
@@ -311,10 +347,8 @@ static int load_object(void *arg, const struct bucket_entry *entry) {
   struct erasure r = {0};
   struct archived_history history = {0};
   char line[1100];
-  if (!bucket_name_valid(entry->name)) return DW_OK;
+  if (!bucket_name_valid(entry->name) || is_special(entry)) return DW_OK;
   int rc = read_object(l->bucket, entry->name, l->ring, &r, &history);
-  if (rc == DW_OK && erasure_id_is_purge(&r.id)) return DW_OK;
-  if (rc == DW_OK && !l->concurrent) return r.recorded_ms >= l->point.time_ms ? erasure_set_add(l->later, &r) : DW_OK;
   if (rc == DW_OK) rc = sort_erasure(l, &r, history.epoch);
   if (rc == DW_OK) return buf_append(l->names, &(struct erasure_name){*l->cluster, r.id}, sizeof(struct erasure_name));
   if (rc != DW_CORRUPT && rc != DW_BAD_KEY && rc != DW_UNSUPPORTED) return rc;
@@ -330,30 +364,4 @@ int archive_erasures_load(struct bucket *bucket, const struct hash128 *cluster, 
                           struct erasure_set *later, struct concurrent_erasures *concurrent, struct buf *names) {
   struct loading l = {bucket, ring, say, arg, point, cluster, later, concurrent, names};
   return bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, load_object, &l);
-}
-
-struct purge_search {
-  struct bucket *bucket;
-  const struct key_ring *ring;
-  uint64_t last_ms;
-};
-
-/* A damaged record counts as missing. */
-static int note_purge(void *arg, const struct bucket_entry *entry) {
-  struct purge_search *s = arg;
-  struct erasure_name name;
-  struct archived_history history;
-  struct erasure r = {0};
-  if (!parse_name(entry->name, &name) || !erasure_id_is_purge(&name.id)) return DW_OK;
-  const int rc = read_object(s->bucket, entry->name, s->ring, &r, &history);
-  if (rc == DW_OK) s->last_ms = greatest(s->last_ms, r.recorded_ms);
-  return rc == DW_CORRUPT ? DW_OK : rc;
-}
-
-int archive_erasures_last_purge(struct bucket *bucket, const struct hash128 *cluster, const struct key_ring *ring,
-                                uint64_t *ms) {
-  struct purge_search s = {bucket, ring, 0};
-  const int rc = bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, note_purge, &s);
-  *ms = s.last_ms;
-  return rc;
 }

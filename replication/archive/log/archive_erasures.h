@@ -22,7 +22,10 @@ struct archived_history {
 /* What archive_erasures_update has done. Zero-initialize it. */
 struct archived_erasures {
   dw_lsn lsn;
-  uint64_t epoch; /* in which `lsn` counts */
+  uint64_t epoch;       /* in which `lsn` counts */
+  uint64_t map_changes; /* shard_changes at the last call */
+  dw_lsn map_lsn;       /* if it is not 0, there may be new inherited records once this LSN is applied */
+  size_t inherited;     /* the number of those that are uploaded */
   bool failing;
   uint64_t retry_ns;
   struct archived_keys keys;
@@ -53,10 +56,10 @@ int archive_erasures_check(struct bucket *, const struct hash128 *cluster, const
 /* Errors: those of the bucket, and DW_CORRUPT, DW_BAD_KEY or DW_UNSUPPORTED if the record cannot be decoded. */
 int archive_erasures_read(struct bucket *, const struct erasure_name *, const struct key_ring *, struct erasure *,
                           struct archived_history *);
-/* Adds a struct erasure_name for each record of the cluster that names keys. Needs no key. */
+/* Adds a struct erasure_name for each record of the cluster. Needs no key. Only the second includes the special records
+ * of shards. */
 int archive_erasures_list(struct bucket *, const struct hash128 *cluster, struct buf *names);
-/* Gets the time of the cluster's last erasure_purge_files, or 0. Has the errors of archive_erasures_read. */
-int archive_erasures_last_purge(struct bucket *, const struct hash128 *cluster, const struct key_ring *, uint64_t *ms);
+int archive_erasures_list_all(struct bucket *, const struct hash128 *cluster, struct buf *names);
 
 /* The last commit of a restore. */
 struct restore_point {
@@ -66,8 +69,7 @@ struct restore_point {
 /* Adds the erasures that may be later than the point to `later`, and those that may have come before the last commits
  * of an abandoned timeline to `concurrent`. Adds a struct erasure_name for each one that it can read to `names`. One
  * that is damaged, or whose data key is lost, must not prevent a restore: it is reported to `say`, which may be NULL.
- * Returns the bucket's errors. If the point is in another cluster's history, `concurrent` and `names` are NULL, and
- * only the times are compared. */
+ * Returns the bucket's errors. */
 int archive_erasures_load(struct bucket *, const struct hash128 *cluster, const struct key_ring *, struct restore_point,
                           void (*say)(void *arg, const char *sentence), void *arg, struct erasure_set *later,
                           struct concurrent_erasures *concurrent, struct buf *names);

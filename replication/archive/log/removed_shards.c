@@ -1,49 +1,44 @@
 /* See removed_shards.h. */
 #include "replication/archive/log/removed_shards.h"
 
-#include <stdlib.h>
+#include "engine/erasure/erasure.h"
+#include "wal/base/status.h"
 
-#include "engine/shard/shard.h"
-#include "replication/archive/log/object.h"
-
-#define FOLDER "removed-shards/"
-
-static struct archive_name name_of(const struct hash128 *cluster, const struct hash128 *removed) {
-  char rest[sizeof FOLDER + 32] = FOLDER;
-  hash128_hex(removed, rest + strlen(FOLDER));
-  return archive_name(cluster, rest);
+int removed_shard_find(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *removed) {
+  const struct hash128 id = erasure_id_with(*removed, REMOVAL_ID_SUFFIX);
+  return archive_erasures_find(bucket, cluster, &id);
 }
 
-static int note_found(void *found, const struct bucket_entry *entry) {
-  (void)entry;
-  *(bool *)found = true;
-  return DW_OK;
-}
-
-/* A listing also works if the bucket has moved the object to cold storage. */
-int removed_shards_find(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *removed) {
-  bool found = false;
-  const int rc = bucket_list(bucket, name_of(cluster, removed).text, NULL, note_found, &found);
-  return rc || found ? rc : DW_NOT_FOUND;
-}
-
-int removed_shards_put(struct bucket *bucket, const struct hash128 *cluster, const struct shard_map *map) {
-  int rc = DW_OK;
-  if (!map->is_confirmed || map->shards[map->self].is_removed) return DW_OK;
-  for (const struct shard_entry *s = map->shards; rc == DW_OK && s < map->shards + map->count; s++) {
-    if (!s->is_removed || (rc = removed_shards_find(bucket, cluster, &s->history.cluster_id)) != DW_NOT_FOUND) continue;
-    rc = bucket_put(bucket, name_of(cluster, &s->history.cluster_id).text, "", 0);
-    if (rc == DW_LOCKED) rc = DW_OK; /* another node was faster */
+static int load_records(struct bucket *bucket, const struct key_ring *ring, const struct buf *names,
+                        struct removed_shard_erasure *one, struct buf *list) {
+  const struct erasure_name *name = (const struct erasure_name *)(const void *)names->data;
+  struct dw_message why = {0};
+  int failure = DW_OK;
+  for (size_t left = names->len / sizeof *name; left; left--, name++) {
+    if (erasure_id_is_purge(&name->id) || erasure_id_ends(&name->id, REMOVAL_ID_SUFFIX)) continue;
+    int rc = archive_erasures_read(bucket, name, ring, &one->record, &(struct archived_history){0});
+    if (rc == DW_OK) rc = buf_append(list, one, sizeof *one);
+    if (rc && rc != DW_CORRUPT && rc != DW_BAD_KEY && rc != DW_UNSUPPORTED) return rc;
+    if (rc) failure = rc, why = dw_error_keep();
   }
-  return rc;
+  return failure ? dw_fail_again(failure, &why) : DW_OK;
 }
 
-int removed_shards_put_own(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster) {
-  if (!shard_in_use(e)) return DW_OK;
-  struct shard_map *map = shard_map_create();
-  if (!map) return DW_NO_MEMORY;
-  shard_map_copy(e, map);
-  const int rc = removed_shards_put(bucket, cluster, map);
-  free(map);
+/* Each shard has its own data keys. */
+int removed_shard_load(struct env *env, struct bucket *bucket, const struct hash128 *cluster,
+                       const struct key_source *source, struct removed_shard_erasures *x) {
+  const struct erasure_name removal = {*cluster, erasure_id_with(x->cluster, REMOVAL_ID_SUFFIX)};
+  struct removed_shard_erasure one = {0};
+  struct key_ring *ring = NULL;
+  struct buf names = {0};
+  int rc = key_ring_open(env, NULL, false, source, &ring);
+  if (rc == DW_OK) rc = archive_keys_load(bucket, cluster, ring);
+  if (rc == DW_OK) rc = archive_erasures_read(bucket, &removal, ring, &one.record, &(struct archived_history){0});
+  memcpy(one.deployment.b, one.record.secret, sizeof one.deployment.b);
+  one.removed_ms = one.record.recorded_ms;
+  if (rc == DW_OK) rc = archive_erasures_list_all(bucket, cluster, &names);
+  if (rc == DW_OK) rc = load_records(bucket, ring, &names, &one, &x->list);
+  buf_free(&names);
+  key_ring_close(ring);
   return rc;
 }

@@ -1,20 +1,15 @@
-/* A removed shard takes part in no erasure, but its backups still have the keys that it served. So the remaining shards
- * name it beside their erasures, and its restores apply those. See replication/archive/FORMAT.md.
- *
- *   CLUSTER/removed-shards/ID      an empty object; ID is the removed shard's cluster id
- *
- * All calls block and may return the bucket's errors. */
+/* Finds the erasures for the restore of a removed shard. See "Removed shards" in engine/shard/POLICY.md. The calls block,
+ * and may return the bucket's errors. */
 #ifndef DW_ARCHIVE_LOG_REMOVED_SHARDS_H
 #define DW_ARCHIVE_LOG_REMOVED_SHARDS_H
 
-#include "engine/shard/shard_map.h"
-#include "replication/archive/bucket/bucket.h"
+#include "replication/archive/log/archive_erasures.h"
 
-/* Stores an object for each removed shard of the cluster's map, unless that cluster is unconfirmed or removed itself.
- */
-int removed_shards_put(struct bucket *, const struct hash128 *cluster, const struct shard_map *);
-int removed_shards_put_own(dw_engine *, struct bucket *, const struct hash128 *cluster); /* with the engine's map */
-/* Returns DW_OK if the cluster's erasures cover the removed one, or DW_NOT_FOUND. */
-int removed_shards_find(struct bucket *, const struct hash128 *cluster, const struct hash128 *removed);
+/* Returns DW_OK if the cluster has archived the removal of the other one from its deployment, or DW_NOT_FOUND. */
+int removed_shard_find(struct bucket *, const struct hash128 *cluster, const struct hash128 *removed);
+/* Adds the erasures that such a cluster has archived to the list. It goes on after a record that it cannot read, and
+ * then returns that error of archive_erasures_read. */
+int removed_shard_load(struct env *, struct bucket *, const struct hash128 *cluster, const struct key_source *,
+                       struct removed_shard_erasures *);
 
 #endif

@@ -5,7 +5,6 @@
 
 #include "replication/archive/backup/backup.h"
 #include "replication/archive/backup/backup_source.h"
-#include "replication/archive/log/removed_shards.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
@@ -188,9 +187,8 @@ static int back_up_round(struct archive_cli *u, const struct deployment *d, stru
            before ? ", again because slots have moved" : "");
     fflush(stdout);
     load_progress_init(&u->progress);
-    int result = s->map ? back_up(u, s->primary, opt, rule) : cli_fail("backup", EXIT_RUNTIME, "%s", s->error.text);
-    const int rc = result ? DW_OK : removed_shards_put(u->bucket, &s->entry.history.cluster_id, s->map);
-    if (rc) result = archive_cli_fail(u, rc);
+    const int result =
+        s->map ? back_up(u, s->primary, opt, rule) : cli_fail("backup", EXIT_RUNTIME, "%s", s->error.text);
     if (result)
       code = cli_fail("backup", result, "shard %s has failed, so the set of backups is incomplete", s->entry.name);
   }

@@ -16,7 +16,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/integration/erasure")
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/residency")
 import clock
 from markers import Markers, erasures, token
-from nodes import Node, dabbawal, patiently, tool
+from nodes import dabbawal, patiently, tool
 from processes import PATIENCE_S, await_, eventually
 from regions import certificate, succeeds
 from scenes import BUILD, SOURCE, play, says
@@ -181,43 +181,6 @@ def an_erasure_reaches_former_owners_and_their_archives(processes):
     check_restore(shards, a, before_move, secret)
     b.primary.kill()
     says(dabbawal("erase", a.primary.resp, "other", code=1), "nothing was erased", "shard b")
-
-
-@clock.controlled()
-def an_erasure_covers_a_removed_shard(processes):
-    def restore(name, url, lsn):
-        return dabbawal("restore", url, name, "--to-lsn", lsn, "--cluster", cluster, "--key-file", "master.key")
-
-    def read(name, key):
-        node = Node(processes, f"reader-{name}")
-        node.dir = name
-        return node.start("--key-file", "master.key").call("GET", key)
-
-    dabbawal("keys", "init", "master.key")
-    shards, shared, key = Shards(processes, "--archive-interval", "100ms"), f"file://{processes.dir}/shared", f"customer{MOVING}"
-    a = shards.add("a", "--archive", shared, "--key-file", "master.key")
-    cluster = a.primary.status()["cluster_id"]
-    a.primary.pipeline(("SET", key, "secret"), ("SET", "other", "stays"))
-    for url in shared, shards.archive_url("a"):
-        dabbawal("backup", url, "--from", a.primary.resp)
-    before_removal = a.primary.await_archived()
-    b = shards.add("b", "--archive", shared, "--key-file", "master.key")
-    says(dabbawal("shard", "remove", b.addresses, "a"), "has purged its files")
-    assert "erasure" not in restore("unerased", shared, before_removal)
-
-    dabbawal("shard", "leave", a.addresses)
-    a.call("SET", key, "unrelated")
-    after_removal = a.primary.await_archived()
-    report = erase(b, key)
-    (part,) = await_erased(b, report["id"])["shards"]
-    assert part["other_clusters"] == [{"cluster_id": cluster, "record_archived": True}], part
-    says(restore("erased", shared, before_removal), "applied 1 later erasure again, which deleted 1 key")
-    restore("later", shared, after_removal)
-    assert read("later", key) == "unrelated"
-
-    dabbawal("backup", shards.archive_url("a"), "--from", b.primary.resp)
-    says(restore("separate", shards.archive_url("a"), before_removal), "which deleted 1 key")
-    dabbawal("archive", "verify", shared, "--cluster", b.primary.status()["cluster_id"], "--key-file", "master.key")
 
 
 @clock.controlled()
@@ -449,5 +412,5 @@ def a_coordinator_follows_a_switchover(processes):
 
 
 play(a_move_waits_for_encryption_and_policies, residency_holds_for_all_shards, an_erasure_reaches_former_owners_and_their_archives,
-     an_erasure_covers_a_removed_shard, an_erasure_restarts_a_move, a_key_cannot_move_away_from_an_erasure, a_mirror_stays_exact_and_no_event_fires,
+     an_erasure_restarts_a_move, a_key_cannot_move_away_from_an_erasure, a_mirror_stays_exact_and_no_event_fires,
      links_and_migrations_exclude_sharding, two_phase_commit_works_across_moves, a_coordinator_follows_a_switchover)

@@ -10,23 +10,42 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/writes/format_upgrade.h"
 
-static int look_up(struct admin_call *call) {
+/* A shard has its own part of each erasure since it was added, so an inherited record matters only without one. */
+static int find_last(struct erasure_filter *filter, struct erasure_set *inherited, struct slice key,
+                     struct last_erasure *last) {
+  struct erasure *found = NULL;
+  int rc = erasure_filter_last(filter, key, last);
+  if (rc == DW_OK && !last->id[0]) rc = erasure_set_match(inherited, key.data, key.n, &found);
+  if (!found) return rc;
+  hash128_hex(&found->id, last->id);
+  last->recorded_ms = found->recorded_ms;
+  return rc;
+}
+
+static int answer_keys(struct admin_call *call, struct erasure_set *inherited) {
   struct erasure_filter *filter;
   struct last_erasure last;
-  if (call->cmd.argc == 1) {
-    resp_int(&call->reply, erasures_last_ms(call->e) != 0);
-    return DW_OK;
-  }
   int rc = erasure_filter_create(call->e, &filter);
   if (rc == DW_OK) resp_array(&call->reply, call->cmd.argc - 1);
   for (size_t i = 1; rc == DW_OK && i < call->cmd.argc; i++) {
-    rc = erasure_filter_last(filter, (struct slice){call->cmd.argv[i], call->cmd.argl[i]}, &last);
+    rc = find_last(filter, inherited, (struct slice){call->cmd.argv[i], call->cmd.argl[i]}, &last);
     if (rc) break;
     resp_array(&call->reply, 2);
     resp_bulk(&call->reply, last.id, strlen(last.id));
     resp_int(&call->reply, (long long)last.recorded_ms);
   }
   erasure_filter_destroy(filter);
+  return rc;
+}
+
+static int look_up(struct admin_call *call) {
+  struct erasure_set inherited = {0};
+  bool has_any = erasures_last_ms(call->e) != 0;
+  int rc = erasures_inherited(call->e, &inherited);
+  for (size_t i = 0; i < erasure_set_count(&inherited); i++)
+    has_any |= erasure_id_ends(&erasure_set_at(&inherited, i)->id, INHERITED_ID_SUFFIX);
+  if (rc == DW_OK) rc = call->cmd.argc == 1 ? resp_int(&call->reply, has_any) : answer_keys(call, &inherited);
+  buf_free(&inherited.bytes);
   return rc;
 }
 ADMIN_COMMAND(cmd_dw_erased) = {.run = look_up};

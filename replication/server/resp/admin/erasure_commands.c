@@ -7,6 +7,7 @@
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
+#include "engine/format/features.h"
 #include "engine/log_readers/log_readers.h"
 #include "engine/residency/residency_rules.h"
 #include "engine/shard/shard.h"
@@ -135,7 +136,8 @@ static int add_record(const struct survey *s, const struct hash128 *cluster, cJS
   (void)archive_name_hash(&at, '\0', &id);
   hash128_hex(cluster, text);
   const struct hash128 own = engine_cluster_id(s->k->e);
-  const bool is_covered = s->map->count && removed_shards_find(s->bucket, &own, cluster) == DW_OK;
+  const bool is_covered =
+      engine_features(s->k->e) & BLOCK_FEATURE_SHARDING && removed_shard_find(s->bucket, &own, cluster) == DW_OK;
   const int rc = archive_erasures_check(s->bucket, is_covered ? &own : cluster, &id, encryption_ring(s->k->e));
   if (!cJSON_AddStringToObject(o, "cluster_id", text) || !cJSON_AddBoolToObject(o, "record_archived", rc == DW_OK))
     return dw_fail_nomem(sizeof *o);

@@ -1,0 +1,22 @@
+/* What a shard passes on with every move, so that the deployment remembers its erasures after the shard is gone. See
+ * "Records of shards" in ../README.md. The keys and values are those of NS_ERASURES. engine/erasure/inherited.c has the
+ * code. */
+#ifndef DW_ENGINE_ERASURE_INTERFACE_INHERITED_H
+#define DW_ENGINE_ERASURE_INTERFACE_INHERITED_H
+
+#include "engine/collections/collection.h"
+#include "engine/conditional/conditional_write.h"
+#include "wal/base/hash.h"
+
+/* On the source. Appends the put for the target, if the record is one to pass on. Pure. Errors: DW_CORRUPT,
+ * DW_UNSUPPORTED, DW_NO_MEMORY. */
+int inherited_export(struct slice key, struct slice value, dw_batch *out);
+/* On the target. Returns true if inherited_export could have made this put. Pure. */
+bool inherited_is_valid(struct slice key, struct slice value);
+
+/* These two are for decide functions, and do nothing if the cluster has the record. Errors: those of write_view_get. */
+int inherited_adopt(struct write_view *, dw_batch *out, struct slice key, struct slice value);
+int inherited_note_removal(struct write_view *, dw_batch *out, const struct hash128 *cluster,
+                           const struct hash128 *deployment);
+
+#endif
