@@ -58,7 +58,8 @@ static int take_step(struct feed *f, struct shard_map *own, const struct shard_m
                                   .others = &other,
                                   .others_n = !(choices & 4),
                                   .attempt = own->import.attempt,
-                                  .force = choices & 8};
+                                  .force = choices & 8,
+                                  .is_planned = choices & 8};
   struct shard_history history = own->shards[own->self].history;
   history.gap_epoch += choices >> 7;
   return shard_map_step(own, &step, history, 100);

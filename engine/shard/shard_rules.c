@@ -313,6 +313,8 @@ static int claim_slot(const struct change *c, unsigned slot) {
   }
   if (s->state == SLOT_IMPORTING || s->state == SLOT_GARBAGE)
     return dw_fail(DW_CONFLICT, "this shard is still copying or deleting keys of the slot %u; try again", slot);
+  if (c->step->is_planned && !s->is_wanted && s->state != SLOT_OWNED)
+    return dw_fail(DW_CONFLICT, "another command has cancelled the claim of the slot %u", slot);
   if (s->state != SLOT_OWNED || s->generation < newest) gain(c, s, newest + 1);
   return DW_OK;
 }

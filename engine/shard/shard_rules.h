@@ -19,8 +19,9 @@ enum shard_step_kind {
   /* others: a pending shard gives up the slots of which another map has a newer generation, and serves the rest.
    * `others` must have a map from each shard that is not removed, and each must know the new entry. */
   SHARD_CONFIRM,
-  /* slots, others: becomes the owner of slots that no shard serves, with the keys that it has retained. `others` must
-   * have a map from each shard that is not removed. */
+  /* slots, others, is_planned: becomes the owner of slots that no shard serves, with the keys that it has retained.
+   * `others` must have a map from each shard that is not removed. With is_planned, the slots must be in this shard's
+   * plan. If they were planned before the maps were read, no simultaneous claim can succeed too. */
   SHARD_CLAIM,
 
   /* The steps of the background services. */
@@ -45,7 +46,7 @@ struct shard_step {
   size_t others_n;
   uint64_t rate;
   dw_lsn attempt;
-  bool force;
+  bool force, is_planned;
   uint64_t epoch; /* if it is not 0, shard_decide refuses the step in any other epoch */
 };
 

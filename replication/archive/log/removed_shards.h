@@ -1,5 +1,5 @@
-/* Finds the erasures for the restore of a removed shard. See "Removed shards" in engine/shard/POLICY.md. The calls block,
- * and may return the bucket's errors. */
+/* Finds the erasures for the restore of a removed shard. See "Removed shards" in engine/shard/POLICY.md. The calls
+ * block, and may return the bucket's errors. */
 #ifndef DW_ARCHIVE_LOG_REMOVED_SHARDS_H
 #define DW_ARCHIVE_LOG_REMOVED_SHARDS_H
 

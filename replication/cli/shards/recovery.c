@@ -208,6 +208,18 @@ static int cancel_stale_moves(const struct cli_call *c, struct deployment *d, co
   return EXIT_OK;
 }
 
+/* The plan announces the claim, so that of two simultaneous commands, at least one sees the other. */
+static int send_claim(const struct cli_call *c, struct deployment *d, struct deployed_shard *to, const char *slots) {
+  char rate[24];
+  snprintf(rate, sizeof rate, "%llu", (unsigned long long)to->map->rate);
+  int code = cli_result(c, shard_send(to->primary, WORDS("PLAN", slots, "RATE", rate), NULL, 0));
+  for (struct deployed_shard *s = d->shards; code == EXIT_OK && s < d->shards + d->count; s++)
+    code = shard_read_map_again(c, s);
+  if (code == EXIT_OK) code = cli_result(c, shard_send_with_maps(d, to, WORDS("CLAIM", slots, "PLANNED")));
+  if (code) (void)shard_send(to->primary, WORDS("CANCEL", slots), NULL, 0);
+  return code;
+}
+
 int shard_claim(struct cli_call *c, struct deployment **deployment) {
   struct deployment *d = *deployment;
   struct deployed_shard *to;
@@ -233,7 +245,7 @@ int shard_claim(struct cli_call *c, struct deployment **deployment) {
   print_claim(to, &slots);
   if (shard_flag.dry_run) return shard_end_dry_run();
   char *list = slots_format(&slots);
-  code = cli_result(c, list ? shard_send_with_maps(d, to, WORDS("CLAIM", list)) : DW_NO_MEMORY);
+  code = list ? send_claim(c, d, to, list) : cli_result(c, DW_NO_MEMORY);
   free(list);
   return code ? code : shard_tell_others(c, d, to);
 }

@@ -10,8 +10,8 @@ import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Client, Node, start_cluster
-from processes import HOST, PATIENCE_S, free_ports
+from nodes import Client, Node, start_cluster, tool
+from processes import HOST, PATIENCE_S, await_, free_ports
 from scenes import play, says
 from shard_cluster import SLOTS, Shard, Shards, key_slot
 
@@ -172,5 +172,20 @@ def both_shards_fail_over_in_async_mode(processes):
     moves.finish()
 
 
+def only_one_of_two_claims_succeeds(processes):
+    shards = Shards(processes)
+    lost, a, b = shards.start("lost", "a", "b")
+    lost.primary.kill()
+    await_("the removal", lambda: tool("shard", "remove", a.addresses, "lost", "--force").returncode == 0)
+    shards.shards = [a, b]
+    shards.await_cleanup()
+    for slot in range(20):
+        claims = [processes.run(f"claim-{s.name}", "dabbawal", "shard", "claim", s.addresses, s.name, str(slot)) for s in shards]
+        assert sorted(claim.wait() for claim in claims) in ([0, 1], [1, 1]), slot
+    assert tool("shard", "claim", a.addresses, "a").returncode == 0
+    assert a.status()["served_slots"] + b.status()["served_slots"] == 16384
+
+
 play(a_release_that_arrives_late_is_refused, single_nodes_lose_messages_and_restart, both_shards_fail_over_in_sync_mode,
-     both_shards_fail_over_in_async_mode)
+     both_shards_fail_over_in_async_mode,
+     only_one_of_two_claims_succeeds)

@@ -125,7 +125,8 @@ static int parse(struct admin_call *call) {
     s->force = true;
     i++;
   }
-  k->first_map = i;
+  s->is_planned = s->kind == SHARD_CLAIM && i < cmd->argc && cmd_is(cmd, i, "PLANNED");
+  k->first_map = i += s->is_planned;
   k->maps_n = takes & MAPS ? cmd->argc - i : takes & ONE_MAP ? 1 : 0;
   if (k->maps_n > MAX_SHARDS) return dw_fail(DW_INVALID, "a command can have at most %u maps", MAX_SHARDS);
   for (i += k->maps_n; rc == DW_OK && i < cmd->argc; i += 2)
@@ -203,7 +204,7 @@ static const struct subcommand subs[] = {
     {"replace", -3, CHANGES_SLOTS, change_command, "<host:port>[,<host:port> ...] [<map> ...]", "Lets this unconfirmed cluster take over its shard's name. It serves no slot until CONFIRM.", 0},
     {"learn", -3, CHANGES_SLOTS, change_command, "<map> [<map> ...]", "Stores the news in the maps of other shards, and waits until no failover can lose them.", 0},
     {"confirm", -2, CHANGES_SLOTS, change_command, "[FORCE] [<map> ...]", "After REPLACE, serves the slots that have not moved away. It needs the map of each other shard; FORCE has no effect.", 0},
-    {"claim", -3, CHANGES_SLOTS, change_command, "<slots> [FORCE] [<map> ...]", "Makes this shard the owner of slots that no shard serves. It needs the map of each other shard; FORCE has no effect.", 0},
+    {"claim", -3, CHANGES_SLOTS, change_command, "<slots> [FORCE] [PLANNED] [<map> ...]", "Makes this shard the owner of slots that no shard serves. It needs the map of each other shard; FORCE has no effect. To exclude a simultaneous claim, PLAN the slots, read the maps, and give PLANNED.", 0},
 };
 
 static struct cmd_spec specs[] = {

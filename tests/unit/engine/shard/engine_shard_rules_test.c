@@ -211,7 +211,10 @@ START_TEST(only_a_slot_without_an_owner_can_be_claimed) {
   confirm(&b, &a, &c);
   STATE(b, SLOT_FOREIGN);
   STEP(DW_CONFLICT, a, SHARD_CLAIM, WITH(&c.map));
-  STEP(DW_OK, a, SHARD_CLAIM, WITH(&b.map, &c.map));
+  STEP(DW_CONFLICT, a, SHARD_CLAIM, WITH(&b.map, &c.map), .is_planned = true);
+  STEP(DW_OK, a, SHARD_PLAN);
+  STEP(DW_CONFLICT, c, SHARD_CLAIM, WITH(&a.map, &b.map));
+  STEP(DW_OK, a, SHARD_CLAIM, WITH(&b.map, &c.map), .is_planned = true);
   STATE(a, SLOT_OWNED);
   ck_assert_uint_eq(a.map.slots[SLOT].generation, 3);
 }
