@@ -36,7 +36,7 @@ static bool cluster_is_behind(const struct erasure *r, const struct erasure_fact
 
 static bool node_is_behind(const struct erasure *r, const struct erasure_facts *f, struct erasure_reason *reason) {
   if (f->purged_lsn < r->cleaned_lsn) {
-    erasure_set_reason(reason, "%s", f->purging.text[0] ? f->purging.text : "this node to purge its files");
+    erasure_set_reason(reason, "%s", f->purging.text[0] ? f->purging.text : "the purge of its files");
     return true;
   }
   for (size_t i = 0; i < f->node_count; i++) {
@@ -87,14 +87,21 @@ bool erasure_answers_for(const struct roster_node *node, enum node_contact conta
   return listed->forgotten ? listed->wall_ns < node->wall_ns : followed;
 }
 
-bool erasure_log_is_needed(const struct log_readers *r, dw_lsn cleaned_lsn, dw_lsn end_lsn,
-                           struct erasure_reason *reason) {
+/* The positions of nodes are saved only now and then, so the one that is furthest behind is most likely the cause. */
+static bool follower_needs_log(const struct log_readers *r, dw_lsn cleaned_lsn, dw_lsn end_lsn,
+                               struct erasure_reason *reason) {
+  const struct erasure_node *slowest = NULL;
   for (size_t i = 0; i < r->follower_count; i++) {
     const struct erasure_node *node = &r->followers[i];
     if (!node->expected || node->purged_lsn >= cleaned_lsn || node->applied_lsn > end_lsn) continue;
-    erasure_set_reason(reason, "node %" PRIu64 " (%s), which still needs the old log", node->id, node->address);
-    return true;
+    if (!slowest || node->applied_lsn < slowest->applied_lsn) slowest = node;
   }
+  if (slowest)
+    erasure_set_reason(reason, "node %" PRIu64 " (%s), which still needs the old log", slowest->id, slowest->address);
+  return slowest != NULL;
+}
+
+static bool reader_needs_log(const struct log_readers *r, dw_lsn end_lsn, struct erasure_reason *reason) {
   const uint64_t limit_ms = greatest(r->retain_ms, (uint64_t)READER_LIMIT_MS);
   if (r->open_ms >= limit_ms && r->waited_ms >= READER_GRACE_MS) return false;
   const uint64_t hours = (limit_ms - least(r->open_ms, limit_ms)) / 3600000u + 1;
@@ -111,6 +118,12 @@ bool erasure_log_is_needed(const struct log_readers *r, dw_lsn cleaned_lsn, dw_l
   else
     return false;
   return true;
+}
+
+/* A consumer also holds up the purges of the followers, so it is named first. */
+bool erasure_log_is_needed(const struct log_readers *r, dw_lsn cleaned_lsn, dw_lsn end_lsn,
+                           struct erasure_reason *reason) {
+  return reader_needs_log(r, end_lsn, reason) || follower_needs_log(r, cleaned_lsn, end_lsn, reason);
 }
 
 static void join_groups(struct unchecked_group *to, struct unchecked_group from) {

@@ -15,6 +15,7 @@
 #include "engine/lifecycle/store_reopen.h"
 #include "engine/maintenance/log_purge.h"
 #include "engine/role/diverged.h"
+#include "engine/shard/shard.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -43,7 +44,7 @@ static int begin_segment(dw_engine *e, struct purge *p, struct erasure_reason *r
   enum wal_purge state;
   const int rc = log_purge_state(e, p->generation, &p->asked, &state, &p->end_lsn);
   if (rc || (state != WAL_PURGE_ROLLING && engine_applied_point(e).lsn > p->end_lsn)) return rc;
-  return waits(reason, "the next commit, which begins a new log segment on this node");
+  return waits(reason, "the next commit, which begins a new log segment");
 }
 
 /* Later erasures must not extend the time that readers have, so this is the age of the oldest one. */
@@ -111,7 +112,7 @@ static int reopen_store(dw_engine *e, struct purge *p, struct erasure_reason *re
   if (rc) return rc;
   const bool pending = reopen_on_request(e, !p->asked);
   p->asked = true;
-  return pending ? waits(reason, "this node to reopen its store") : DW_OK;
+  return pending ? waits(reason, "the store to be reopened") : DW_OK;
 }
 
 static int await_space(dw_engine *e, struct erasure_reason *reason) {
@@ -129,12 +130,19 @@ static int rewrite_store(dw_engine *e, struct purge *p, struct erasure_reason *r
   if (rc) return rc;
   if (!p->asked) { /* lets the job publish the reason first, because the rewrite takes long */
     p->asked = true;
-    return waits(reason, "this node to rewrite its store");
+    return waits(reason, "the store to be rewritten");
   }
   struct store_ref *ref = store_ref_get(e);
   rc = ref->store->ops->rewrite ? ref->store->ops->rewrite(ref->store, engine_cancel_flag(e)) : DW_OK;
   store_ref_put(ref);
   return rc;
+}
+
+/* The snapshot of a move would keep a replaced store, and the old log, until it is completely copied. */
+static int restart_copies(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  (void)p, (void)reason;
+  shard_end_export_snapshots(e);
+  return DW_OK;
 }
 
 /* ---- other files ----------------------------------------------------------------------------------- */
@@ -190,8 +198,8 @@ static int save_record(dw_engine *e, struct purge *p, struct erasure_reason *rea
   return env_write_file_atomic(engine_env(e), engine_dir(e), PURGED_FILE, bytes, sizeof bytes);
 }
 
-static step_fn *const steps[] = {begin_segment, reopen_store, rewrite_store,  reopen_store, erase_diverged,
-                                 trim_log,      await_copies, sync_deletions, save_record};
+static step_fn *const steps[] = {begin_segment,  reopen_store, rewrite_store, reopen_store,   restart_copies,
+                                 erase_diverged, trim_log,     await_copies,  sync_deletions, save_record};
 #define STEPS (sizeof steps / sizeof *steps)
 
 void purge_run(dw_engine *e, dw_lsn cleaned_lsn, struct erasure_reason *reason) {
@@ -214,6 +222,6 @@ void purge_run(dw_engine *e, dw_lsn cleaned_lsn, struct erasure_reason *reason) 
   engine_log(e, DW_LOG_INFO, "erasure: this node has purged its files up to LSN %llu",
              (unsigned long long)p->target_lsn);
   atomic_store(&x->purged_lsn, p->target_lsn);
-  if (cleaned_lsn > p->target_lsn) erasure_set_reason(reason, "this node to purge its files again");
+  if (cleaned_lsn > p->target_lsn) erasure_set_reason(reason, "another purge of its files");
   *p = (struct purge){.generation = generation};
 }

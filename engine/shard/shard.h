@@ -62,5 +62,8 @@ int shard_decide(void *step, struct write_view *, dw_batch *out);
  * to move slots to or from this shard then starts again. During a hand-over, it returns an error to pass on, and the
  * write waits. */
 int shard_restart_moves(struct write_view *);
+/* Makes each export that is open now fail at its next read, unless it has sent its whole snapshot. Its target then
+ * starts again. A hand-over begins only after the snapshot, so none is affected. */
+void shard_end_export_snapshots(dw_engine *);
 
 #endif

@@ -64,6 +64,7 @@ struct shard {
   _Atomic uint64_t restarts;    /* rises when all exports must start again */
 
   _Atomic uint64_t export_ids;
+  _Atomic uint64_t outdated_export; /* the exports up to this id must not go on reading their snapshots */
   atomic_bool is_thawing;
   unsigned thaw_attempts; /* only for the maintenance job */
 };

@@ -113,6 +113,11 @@ void export_close(struct slot_export *x) {
   destroy(x);
 }
 
+/* An export gets its id before its snapshot, so this includes all that read an earlier store. */
+void shard_end_export_snapshots(dw_engine *e) {
+  shard_of(e)->outdated_export = shard_of(e)->export_ids;
+}
+
 /* ---- batches ----------------------------------------------------------------------------------------- */
 
 /* A staged part stays a commit of its own, for readers of the target's log. So does a large commit, which might not fit
@@ -171,6 +176,8 @@ static int copy_held_reservations(struct slot_export *x, size_t bytes) {
 }
 
 static int fill(struct slot_export *x, size_t bytes, enum move_stage *stage) {
+  if (x->copy.snapshot && x->id <= shard_of(x->e)->outdated_export)
+    return dw_fail(DW_CONFLICT, "an erasure has rewritten the source's store, so the copy starts again");
   if (x->copy.snapshot) return snapshot_copy_next(&x->copy, &x->translator, bytes);
   int rc = copy_commits(x, bytes, stage);
   if (rc || *stage != MOVE_CAUGHT_UP || !x->frozen_lsn) return rc;
