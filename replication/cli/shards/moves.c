@@ -1,21 +1,20 @@
 /* The subcommands of `dabbawal shard` that move slots. They only store a plan on the target shards and watch it, so
  * they can be killed at any time. A planned slot counts as its target's, so a second run continues the first. */
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "replication/cli/shards/balance.h"
 #include "replication/cli/shards/shard_command.h"
-#include "replication/server/status/status_fields.h"
-#include "replication/util/text.h"
 #include "replication/util/values.h"
+#include "wal/base/hash.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
 
 #define FIRST_PAUSE_MS 50u
 #define LONGEST_PAUSE_MS 500u
 #define REPORT_MS 2000u
-#define LIST_MS 30000u
 
 /* One run of a command. */
 struct moves {
@@ -27,6 +26,7 @@ struct moves {
   uint8_t goal[SLOT_COUNT];                 /* an index into `names`, or DEPLOYMENT_NOBODY for any shard */
   char names[MAX_SHARDS][SHARD_NAME_BYTES]; /* in the order of the first look, which a later look may not keep */
   size_t shards;
+  uint64_t last_lines[MAX_SHARDS]; /* the hashes of the latest lines of progress */
 };
 
 static int begin(struct moves *m, struct cli_call *c, struct deployment **d) {
@@ -125,6 +125,18 @@ static int plan_goal(const struct moves *m, size_t shard) {
 
 /* ---- waiting ----------------------------------------------------------------------------------------- */
 
+/* Prints a line of progress, unless it repeats the last one with this index. */
+__attribute__((format(printf, 3, 4))) static void report(struct moves *m, size_t index, const char *format, ...) {
+  char line[800];
+  va_list args;
+  va_start(args, format);
+  vsnprintf(line, sizeof line, format, args);
+  va_end(args);
+  const uint64_t hash = hash64(line, strlen(line));
+  if (hash != m->last_lines[index]) printf("  %s\n", line);
+  m->last_lines[index] = hash;
+}
+
 /* Pauses, and looks at the shards again. Sets *reports if it is time for a line of progress. */
 static int wait_a_moment(struct moves *m, bool *reports) {
   for (;;) {
@@ -142,14 +154,15 @@ static int wait_a_moment(struct moves *m, bool *reports) {
 }
 
 /* Clears *is_done unless the shard has all slots of its goal. */
-static int check_target(const struct moves *m, size_t shard, bool reports, bool *is_done) {
+static int check_target(struct moves *m, size_t shard, bool reports, bool *is_done) {
   const struct deployed_shard *s = deployment_find(*m->deployment, m->names[shard]);
   unsigned missing = 0, dropped = 0;
   if (!memchr(m->goal, (int)shard, sizeof m->goal)) return EXIT_OK;
   if (!s || s->entry.is_removed)
     return cli_fail(m->call->name, EXIT_RUNTIME, "shard %s has been removed", m->names[shard]);
   if (!s->is_confirmed) {
-    if (reports) printf("  %s: %s\n", s->entry.name, s->map ? "waiting for dabbawal shard confirm" : s->error.text);
+    if (reports)
+      report(m, shard, "%s: %s", s->entry.name, s->map ? "waiting for dabbawal shard confirm" : s->error.text);
     *is_done = false;
     return EXIT_OK;
   }
@@ -165,7 +178,7 @@ static int check_target(const struct moves *m, size_t shard, bool reports, bool 
   *is_done &= !missing;
   if (missing && reports) {
     cJSON *status = shard_read_status(s);
-    printf("  %s: %u slots to go; %s\n", s->entry.name, missing, shard_describe_move(status).text);
+    report(m, shard, "%s: %u slots to go; %s", s->entry.name, missing, shard_describe_move(status).text);
     cJSON_Delete(status);
   }
   return EXIT_OK;
@@ -259,45 +272,16 @@ static bool is_empty(const struct shard_map *map) {
   return shard_map_slots(map, SLOT_FOREIGN, NULL) == SLOT_COUNT && !slots_planned(map, NULL) && !map->failed_attempt;
 }
 
-/* Gets what a removed shard's purge waits for, or an empty text if it is complete. Returns a DW_ code. */
-static int read_purge(const struct shard_entry *entry, char *reason, size_t cap) {
-  char primary[ADDRESS_BYTES];
-  struct buf text = {0};
-  const cJSON *one;
-  int rc = cluster_find_primary(entry->addresses, &entry->history, primary);
-  if (rc == DW_OK) rc = cli_request(primary, LIST_MS, "DW.ERASE LIST", &text);
-  cJSON *all = rc ? NULL : cJSON_ParseWithLength((const char *)text.data, text.len);
-  if (rc == DW_OK && !cJSON_IsArray(all)) rc = dw_fail(DW_CORRUPT, "the reply of %s is not a JSON list", primary);
-  reason[0] = '\0';
-  cJSON_ArrayForEach(one, all) {
-    const char *text_of_one = field_text(one, "waiting_for");
-    if (!field_is(one, "state", "complete")) text_clean(reason, cap, *text_of_one ? text_of_one : "its next step");
-  }
-  cJSON_Delete(all);
-  buf_free(&text);
-  return rc;
-}
-
 /* The entry is a copy, because each wait replaces the deployment. */
 static int await_purge(struct moves *m, struct shard_entry entry) {
-  char reason[600];
+  struct progress_text waiting;
   for (bool reports = shard_flag.no_wait;;) {
-    if (read_purge(&entry, reason, sizeof reason)) {
-      printf(
-          "Shard %s is removed, but its files may still hold old values, because its purge cannot be checked: %s. Run "
-          "this command again while it runs, or destroy its disks.\n",
-          entry.name, dw_last_error());
-      return EXIT_OK;
-    }
-    if (!reason[0]) break;
-    if (reports) printf("  %s: purging the old values from its files; waiting for %s\n", entry.name, reason);
+    int code = shard_check_purge(m->call, *m->deployment, &entry, &waiting);
+    if (code || !waiting.text[0]) return code;
+    if (reports) report(m, 0, "%s: purging the old values from its files; %s", entry.name, waiting.text);
     if (shard_flag.no_wait) return run_again(entry.name);
-    const int code = wait_a_moment(m, &reports);
-    if (code) return code;
+    if ((code = wait_a_moment(m, &reports))) return code;
   }
-  printf("Shard %s is removed, and has purged its files. Take its addresses out of your clients, and stop its nodes.\n",
-         entry.name);
-  return EXIT_OK;
 }
 
 static int mark_removed(struct moves *m, struct deployed_shard *s) {
@@ -317,9 +301,9 @@ static int retire(struct moves *m, const char *name) {
     if (shard_flag.no_wait) return run_again(name);
     if (s->map && (shard_map_slots(s->map, SLOT_OWNED, NULL) || slots_planned(s->map, NULL)))
       return cli_fail(m->call->name, EXIT_RUNTIME, "shard %s has received slots; run this command again", name);
-    if (reports && !s->map) printf("  %s\n", s->error.text);
+    if (reports && !s->map) report(m, 0, "%s", s->error.text);
     if (reports && s->map)
-      printf("  %s: keeping the keys of %u slots until their owners have archived them, and deleting those of %u\n",
+      report(m, 0, "%s: keeping the keys of %u slots until their owners have archived them, and deleting those of %u",
              name, shard_map_slots(s->map, SLOT_RETAINED, NULL), shard_map_slots(s->map, SLOT_GARBAGE, NULL));
   }
 }

@@ -68,4 +68,11 @@ struct progress_text {
 struct progress_text shard_describe_move(const cJSON *status);
 cJSON *shard_read_status(const struct deployed_shard *); /* the caller deletes it. NULL: no answer */
 
+/* ---- removed_files.c --------------------------------------------------------------------------------- */
+
+/* Looks once at a removed shard's purge, and begins one if it has none. While the purge is open, it prints nothing and
+ * says in `waiting` why. Otherwise it leaves `waiting` empty, and prints the result. */
+int shard_check_purge(const struct cli_call *, const struct deployment *, const struct shard_entry *removed,
+                      struct progress_text *waiting);
+
 #endif

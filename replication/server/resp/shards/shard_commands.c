@@ -141,14 +141,17 @@ static int decode_map(dw_bytes bytes, struct shard_map **out) {
 }
 
 /* Erasures do not reach a removed shard, so it first begins to purge the values that it has held. The trial spares a
- * shard that would refuse the step. */
-static int purge_before_removal(dw_engine *e, const struct shard_step *step) {
+ * shard that would refuse the step. A shard that has only heard of its removal is unconfirmed, and needs no step. */
+static int remove_shard(dw_engine *e, const struct shard_step *step) {
   struct shard_map *map = shard_map_create();
   int rc = map ? shard_map_read(e, map) : DW_NO_MEMORY;
-  const bool was_removed = rc == DW_OK && map->shards[map->self].is_removed;
-  if (rc == DW_OK) rc = shard_map_step(map, step, shard_own_history(e), 0);
+  const bool needs_step = rc || map->is_confirmed || !map->shards[map->self].is_removed;
+  if (rc == DW_OK && needs_step) rc = shard_map_step(map, step, shard_own_history(e), 0);
+  if (rc == DW_OK && shard_map_slots(map, SLOT_FOREIGN, NULL) != SLOT_COUNT)
+    rc = dw_fail(DW_CONFLICT, "this shard has been removed, but still has keys, which a purge would not delete");
   free(map);
-  return rc || was_removed ? rc : erasure_purge_files(e);
+  if (rc == DW_OK) rc = erasure_purge_files(e);
+  return rc || !needs_step ? rc : shard_change(e, step, NULL);
 }
 
 static int change(struct admin_call *call) {
@@ -159,8 +162,7 @@ static int change(struct admin_call *call) {
   struct shard_step step = k->step;
   step.others = (const struct shard_map *const *)maps;
   step.others_n = k->maps_n;
-  if (rc == DW_OK && step.kind == SHARD_REMOVE) rc = purge_before_removal(call->e, &step);
-  if (rc == DW_OK) rc = shard_change(call->e, &step, NULL);
+  if (rc == DW_OK) rc = step.kind == SHARD_REMOVE ? remove_shard(call->e, &step) : shard_change(call->e, &step, NULL);
   if (rc == DW_OK) shard_peers_poll_now(call->e);
   for (size_t i = 0; i < k->maps_n; i++) free(maps[i]);
   return rc;
