@@ -67,7 +67,7 @@ START_TEST(each_stage_waits_for_those_who_still_have_the_keys) {
   f.now_ms = DW_MAX_ABSENCE_MS + 1;
   expect(&r, &f, ERASURE_CLEAN, "");
   r.stage = ERASURE_CLEANED;
-  expect(&r, &f, ERASURE_WAIT, "this node");
+  expect(&r, &f, ERASURE_WAIT, "the purge of its files");
   f.purged_lsn = 20;
   expect(&r, &f, ERASURE_WAIT, "node 2");
   node.purged_lsn = 20;
