@@ -242,6 +242,13 @@ def the_benchmark_follows_moves_and_a_switchover(processes):
         before = positions()
         eventually("writes at each shard", positions, lambda now: all(lsn > then + 25 for lsn, then in zip(now, before, strict=True)))
 
+    def await_increments(owner, slots):
+        def total():
+            return sum(int(owner.call("GET", key)) for key in owner.call("KEYS", "counter:*") if key_slot(key) in slots)
+
+        before = total()
+        await_("increments in the moved slots", lambda: total() > before + 15)
+
     program = f"{os.path.dirname(peer_path('valkey'))}/valkey-benchmark"
     if not os.path.exists(program):
         skip("Valkey is not installed; run ./dw setup full")
@@ -252,9 +259,9 @@ def the_benchmark_follows_moves_and_a_switchover(processes):
     shards.await_agreement()
     benchmark = start("primaries")
     await_writes()
-    for slots, target in ("0-4095", b), ("12288-16383", a), ("0-4095", a):
+    for slots, target in (range(4096), b), (range(12288, 16384), a), (range(4096), a):
         shards.move(slots, target)
-        await_writes()
+        await_increments(target, slots)
 
     benchmark.kill()
     benchmark.wait()
