@@ -664,7 +664,7 @@ END_TEST
 
 /* ---- restores -------------------------------------------------------------------------------------- */
 
-static void restore_with(const struct erasure_set *erasures) {
+static void restore_with(struct erasure_set *erasures) {
   struct restore_dir *r;
   struct wal_cursor *cursor;
   const struct hash128 cluster = engine_cluster_id(e);
