@@ -5,6 +5,7 @@
 
 #include "engine/core/access.h"
 #include "replication/client/reply_scan.h"
+#include "replication/client/request.h"
 #include "replication/util/error_reply.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -65,10 +66,21 @@ static int ask(struct node_poll *p, const struct poll_step *s) {
 
 /* The connection stays open, because the node may still be about to join. */
 static int note_stranger(struct node_poll *p, struct poll_step *s, const char *why) {
-  p->has_left = true;
-  memset(&p->result->report, 0, sizeof p->result->report);
+  p->result->is_stranger = true;
+  p->result->report = (struct poll_reply){.node_id = p->result->report.node_id};
   note_failure(p, s, why);
   return DW_OK;
+}
+
+static int send_map(struct node_poll *p, const struct poll_step *s) {
+  struct buf map = {0};
+  int rc = shard_map_encode(s->map, &map);
+  if (rc == DW_OK)
+    rc = resp_request_append(&p->socket.io.out, (dw_bytes[]){{"DW.SHARD", 8}, {"NOTICE", 6}, {map.data, map.len}}, 3);
+  buf_free(&map);
+  p->awaits = AWAITS_NOTICE;
+  p->asked_ms = s->now_ms;
+  return rc;
 }
 
 static int take_report(struct node_poll *p, struct poll_step *s, const struct scanned_reply *reply) {
@@ -79,9 +91,10 @@ static int take_report(struct node_poll *p, struct poll_step *s, const struct sc
     return note_stranger(p, s, "the node belongs to another shard or deployment");
   p->result->state = POLL_ANSWERED;
   p->result->report = r;
-  p->has_left = false;
+  p->result->is_stranger = false;
   p->failures = 0;
   s->has_news = true;
+  if (s->sends_map && r.served_slots) return send_map(p, s);
   const bool has_new_entries = r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash;
   const bool has_new_slots = s->needs_slots && r.hashes.slots != p->fetched.slots;
   if ((!has_new_entries && !has_new_slots) || s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP))
@@ -95,7 +108,7 @@ static int take_error(struct node_poll *p, struct poll_step *s, dw_bytes text) {
   char line[300];
   const struct error_reply error = error_reply_parse(text.data, text.size);
   reply_copy_printable(line, sizeof line, text);
-  p->is_refused = error.needs_operator;
+  p->is_refused = error.needs_operator && p->awaits != AWAITS_NOTICE; /* the reports still show the second writer */
   if (p->is_refused || p->awaits == AWAITS_LOGIN) return dw_fail(DW_IO, "%s", line);
   if (p->awaits == AWAITS_REPORT) note_failure(p, s, line);
   p->awaits = AWAITS_NOTHING;
@@ -108,6 +121,7 @@ static int take_reply(struct node_poll *p, struct poll_step *s, const struct sca
   switch (p->awaits) {
   case AWAITS_LOGIN: p->awaits = AWAITS_REPORT; return DW_OK;
   case AWAITS_REPORT: p->awaits = AWAITS_NOTHING; return take_report(p, s, reply);
+  case AWAITS_NOTICE: p->awaits = AWAITS_NOTHING; return DW_OK;
   case AWAITS_MAP:
     p->awaits = AWAITS_NOTHING;
     s->new_map.len = 0;

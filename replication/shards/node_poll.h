@@ -11,11 +11,10 @@
 /* It starts zeroed, except for `result`. */
 struct node_poll {
   struct poll_result *result; /* borrowed; it has the address */
-  bool has_left;              /* the node has answered that it is not this shard */
   struct map_hashes fetched;  /* of its last map; zero it to get the map again */
   /* The rest is private. */
   bool is_open, is_refused;
-  enum { AWAITS_NOTHING, AWAITS_LOGIN, AWAITS_REPORT, AWAITS_MAP } awaits;
+  enum { AWAITS_NOTHING, AWAITS_LOGIN, AWAITS_REPORT, AWAITS_MAP, AWAITS_NOTICE } awaits;
   uint64_t asked_ms;
   unsigned failures;
   struct link_socket socket;
@@ -31,6 +30,7 @@ struct poll_step {
   uint64_t round_ms; /* a node that was last asked before this time is asked again */
   enum { FETCH_NO_MAP, FETCH_PRIMARYS_MAP, FETCH_ANY_MAP } fetch;
   bool needs_slots; /* if not, a map is fetched only for its entries */
+  bool sends_map;   /* to a node that serves slots, which it must stop doing */
 
   bool has_news;      /* set if the result has been written */
   struct buf new_map; /* set if a map has arrived; the caller frees it */

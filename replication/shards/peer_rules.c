@@ -8,6 +8,8 @@
 #include "replication/membership/members.h"
 #include "replication/two_phase/remote_list.h"
 
+#define REMOVED_MS 600000u /* for which a removed shard that is unreachable is polled as usual */
+
 /* ---- views ----------------------------------------------------------------------------------------- */
 
 /* `reached` supplies the host of a wildcard address, and stands in for a missing one. It may be empty. */
@@ -56,6 +58,14 @@ static void explain(struct shard_view *v, const struct shard_entry *entry, const
              r->state == POLL_FAILED ? r->error : "the node belongs to an unconfirmed or replaced copy of the shard");
 }
 
+/* An ordinary cluster would accept the keys of any slot, so clients must not be sent there. */
+static void forget_stranger(struct shard_view *v, const struct poll_result *all, size_t count) {
+  for (const struct poll_result *r = all; r < all + count; r++)
+    if (r->is_stranger &&
+        ((v->primary.id && r->report.node_id == v->primary.id) || strcmp(r->address, v->primary.address) == 0))
+      v->primary = (struct shard_node){0};
+}
+
 const struct poll_reply *peer_view_update(struct shard_view *v, const struct shard_entry *entry,
                                           const struct poll_result *all, size_t count) {
   const struct poll_result *primary = NULL, *witness = NULL;
@@ -77,6 +87,7 @@ const struct poll_reply *peer_view_update(struct shard_view *v, const struct sha
     v->primary = node_at(0, witness->report.primary, witness->address, 0);
     v->epoch = witness->report.epoch;
   }
+  if (!primary) forget_stranger(v, all, count);
   v->follower_count = 0;
   for (const struct poll_result *r = all; r < all + count; r++)
     if (answers(entry, r) && !r->report.is_primary && r->report.is_connected && !r->report.is_delayed &&
@@ -118,6 +129,16 @@ bool peer_views_equal(const struct shard_view *a, const struct shard_view *b) {
   for (unsigned i = 0; i < a->follower_count; i++)
     if (!same_node(&a->followers[i], &b->followers[i])) return false;
   return same_node(&a->primary, &b->primary);
+}
+
+/* After a removal by force, any node that has not left can still return with its slots. */
+enum removed_polls peer_removed_polls(const struct shard_entry *entry, const struct poll_result *all, size_t count,
+                                      uint64_t unreachable_ms) {
+  const bool by_force = peer_is_removed_by_force(entry);
+  size_t strangers = 0;
+  for (size_t i = 0; i < count; i++) strangers += all[i].is_stranger;
+  if (by_force ? strangers == count : strangers || unreachable_ms >= REMOVED_MS) return POLL_NO_MORE;
+  return unreachable_ms >= REMOVED_MS ? POLL_SLOWLY : POLL_USUALLY;
 }
 
 /* ---- the addresses of this shard ------------------------------------------------------------------- */

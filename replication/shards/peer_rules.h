@@ -12,6 +12,7 @@ struct poll_result {
   enum { POLL_PENDING, POLL_ANSWERED, POLL_FAILED } state; /* of the last poll; pending only before the first result */
   struct poll_reply report;                                /* the last one; its node_id is 0 if there is none */
   char error[DW_LINK_ERROR_BYTES];                         /* why the last poll has failed */
+  bool is_stranger; /* its last answer was that it is not this shard; `report` then keeps only the earlier node_id */
 };
 
 void peer_view_init(const struct shard_entry *, struct shard_view *); /* of a shard that has not answered */
@@ -22,6 +23,11 @@ const struct poll_reply *peer_view_update(struct shard_view *, const struct shar
 /* Updates the view of this node's own shard. */
 void peer_view_update_own(struct shard_view *, const dw_status *);
 bool peer_views_equal(const struct shard_view *, const struct shard_view *); /* as shard_peers_changes defines it */
+
+enum removed_polls { POLL_USUALLY, POLL_SLOWLY, POLL_NO_MORE };
+/* Decides how to poll a removed shard that has been unreachable for this long. */
+enum removed_polls peer_removed_polls(const struct shard_entry *, const struct poll_result *, size_t count,
+                                      uint64_t unreachable_ms);
 
 /* Returns true if the entry lists exactly the Redis addresses of the connected nodes. */
 bool peer_entry_matches(const struct shard_entry *, const dw_status *);

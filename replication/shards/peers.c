@@ -104,6 +104,31 @@ void shard_peers_poll_now(dw_engine *e) {
   if (p && !atomic_exchange(&p->poll_wanted, true)) wake_poller(p);
 }
 
+bool shard_peers_take_map(dw_engine *e, const struct shard_map *map, struct buf *encoded) {
+  struct shard_peers *p = shard_peers_of(e);
+  bool fits = false;
+  if (map) shard_notice_map(e, map);
+  if (p) {
+    pthread_mutex_lock(&p->mu);
+    fits = p->inbox_n < INBOX_MAPS;
+    if (fits) p->inbox[p->inbox_n++] = *encoded;
+    pthread_mutex_unlock(&p->mu);
+    service_wake(&p->learner);
+  }
+  if (!fits) buf_free(encoded);
+  *encoded = (struct buf){0};
+  return fits;
+}
+
+uint32_t shard_peers_excess_slots(dw_engine *e) {
+  struct shard_peers *p = shard_peers_of(e);
+  if (!p) return 0;
+  pthread_mutex_lock(&p->mu);
+  const uint32_t excess = p->excess_slots;
+  pthread_mutex_unlock(&p->mu);
+  return excess;
+}
+
 void shard_peers_set_digests(dw_engine *e, shard_digests_fn *update) {
   struct shard_peers *p = shard_peers_of(e);
   if (p) atomic_store(&p->digests, update);

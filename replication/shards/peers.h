@@ -23,7 +23,8 @@ struct shard_node {
 };
 
 struct shard_view {
-  /* The last known primary. Until the shard has answered, it is the first address of the shard's entry. */
+  /* The last known primary. Until the shard has answered, it is the first address of the shard's entry. The address
+   * is empty once a node that is not this shard has answered there. */
   struct shard_node primary;
   uint64_t epoch; /* of that primary; 0: the shard has not answered yet */
   unsigned follower_count;
@@ -34,6 +35,11 @@ struct shard_view {
   char error[DW_LINK_ERROR_BYTES]; /* why it is not reachable, or empty */
 };
 
+/* `dabbawal shard remove --force` names a gap that no history has. */
+static inline bool peer_is_removed_by_force(const struct shard_entry *entry) {
+  return entry->is_removed && entry->history.gap_epoch == UINT64_MAX;
+}
+
 /* Copies the cached view of a shard, given its entry in a map of this node. Takes a short lock, and does no I/O. */
 void shard_peers_view(dw_engine *, const struct shard_entry *, struct shard_view *out);
 /* Rises whenever a view changes, except for its `applied_lsn` and `error`. Read it before the views that you cache, and
@@ -41,6 +47,12 @@ void shard_peers_view(dw_engine *, const struct shard_entry *, struct shard_view
 uint64_t shard_peers_changes(const dw_engine *);
 /* Asks for an immediate poll of all shards, and returns at once. Frequent calls are combined. */
 void shard_peers_poll_now(dw_engine *);
+/* Acts on another shard's map, given both decoded (or NULL) and encoded. If it replaces this cluster, the node stops
+ * serving at once. A primary commits the map's news later. Takes over `encoded`. Returns false if there is no room to
+ * keep it. */
+bool shard_peers_take_map(dw_engine *, const struct shard_map *, struct buf *encoded);
+/* Returns the number of slots that the shards have served beyond 16,384 for some seconds. It is 0 on a follower. */
+uint32_t shard_peers_excess_slots(dw_engine *);
 
 /* Copies this node's reply to a poll. Returns DW_NOT_FOUND if the cluster is not a shard, and DW_WOULD_BLOCK while the
  * threads are starting, both without a message. Takes a short lock. */

@@ -33,8 +33,8 @@ struct shard_peers {
   size_t count;
   struct poll_reply live; /* this node's report, up to `primary` */
   bool is_replaced;
-  uint32_t unserved_slots;
-  struct buf inbox[INBOX_MAPS]; /* maps for the learner */
+  uint32_t unserved_slots, excess_slots;
+  struct buf inbox[INBOX_MAPS]; /* maps for the learner; shard_peers_take_map adds them on any thread */
   size_t inbox_n;
   char addresses[DW_LINK_REMOTES_BYTES]; /* to announce, or empty */
   /* The learner writes these. */

@@ -11,22 +11,27 @@
 #include "wal/base/service/clock.h"
 
 #define TICK_MS 250u
-#define ROUND_MS 1000u     /* between polls of a reachable shard; an unreachable one is polled at each tick */
-#define EXTRA_ROUND_MS 50u /* the least time between the rounds of shard_peers_poll_now */
-#define ANNOUNCE_MS 1000u  /* for which new addresses must stay the same */
-#define UNSERVED_MS 4000u  /* for which a lack of slots must stay the same, because the reports differ in age */
-#define REMOVED_MS 600000u /* after which an unreachable shard that is removed is no longer polled */
+#define ROUND_MS 1000u       /* between polls of a reachable shard; an unreachable one is polled at each tick */
+#define EXTRA_ROUND_MS 50u   /* the least time between the rounds of shard_peers_poll_now */
+#define ANNOUNCE_MS 1000u    /* for which new addresses must stay the same */
+#define STEADY_MS 4000u      /* for which a count of slots must stay the same, because the reports differ in age */
+#define SLOW_ROUND_MS 10000u /* between the polls of POLL_SLOWLY */
 /* Each wake-up looks at all nodes. A pause of a millisecond for this many nodes lets it handle many replies. */
 #define BATCH_NODES 16u
 
 struct watched_shard {
   struct shard_entry entry;
   bool is_polled; /* only for this node's own shard */
-  bool is_gone;   /* it is removed, and has left */
+  enum removed_polls polls_as;
   size_t count;
   struct poll_result *results;
   struct node_poll *polls;
   struct peer_state state;
+};
+
+struct steady_count {
+  uint32_t count;
+  uint64_t since_ms;
 };
 
 struct poller {
@@ -45,8 +50,8 @@ struct poller {
   dw_membership membership;
   struct roster roster;
   char addresses[DW_LINK_REMOTES_BYTES];
-  uint64_t addresses_since, lacking_since;
-  uint32_t lacking_slots;
+  uint64_t addresses_since;
+  struct steady_count lacking, excess;
 };
 
 /* ---- following the map ----------------------------------------------------------------------------- */
@@ -83,7 +88,7 @@ static void take_over(struct watched_shard *w, struct watched_shard *old, bool s
   if (strcmp(w->entry.name, old->entry.name) != 0 || w->entry.incarnation != old->entry.incarnation) return;
   w->state = old->state;
   w->is_polled = old->is_polled;
-  w->is_gone = old->is_gone && w->entry.is_removed;
+  if (w->entry.is_removed) w->polls_as = old->polls_as;
   for (size_t i = 0; same_login && i < w->count; i++)
     for (size_t k = 0; k < old->count; k++) {
       if (strcmp(w->results[i].address, old->results[k].address) != 0) continue;
@@ -160,9 +165,9 @@ static void update_view(struct poller *p, size_t index) {
   const struct poll_reply *primary = peer_view_update(&w->state.view, &w->entry, w->results, w->count);
   if (primary) w->state.report = *primary;
   publish(p, index);
-  if (!w->entry.is_removed || w->state.view.is_reachable) return;
-  for (size_t i = 0; i < w->count; i++) w->is_gone |= w->polls[i].has_left;
-  w->is_gone |= p->now_ms - w->state.unreachable_since >= REMOVED_MS;
+  w->polls_as = w->entry.is_removed && !w->state.view.is_reachable
+                    ? peer_removed_polls(&w->entry, w->results, w->count, p->now_ms - w->state.unreachable_since)
+                    : POLL_USUALLY;
 }
 
 /* ---- this node's own shard ------------------------------------------------------------------------- */
@@ -203,6 +208,12 @@ static bool is_replaced(const struct poller *p, const struct watched_shard *own)
   return false;
 }
 
+/* Returns the count once it is steady, and 0 until then. */
+static uint32_t once_steady(struct steady_count *s, uint64_t count, uint64_t now_ms) {
+  if (count != s->count) *s = (struct steady_count){(uint32_t)count, now_ms};
+  return now_ms - s->since_ms >= STEADY_MS ? s->count : 0;
+}
+
 /* A shard that does not answer is assumed to serve the slots that this node's map gives it. */
 static uint32_t count_unserved(struct poller *p, bool is_confirmed) {
   uint64_t served = 0;
@@ -215,10 +226,15 @@ static uint32_t count_unserved(struct poller *p, bool is_confirmed) {
   }
   for (const struct slot *s = p->map->slots; s < p->map->slots + SLOT_COUNT; s++)
     served += s->state == SLOT_OWNED ? is_confirmed : assumed[s->owner];
-  const uint32_t lacking = served < SLOT_COUNT ? (uint32_t)(SLOT_COUNT - served) : 0;
-  if (lacking != p->lacking_slots) p->lacking_since = p->now_ms;
-  p->lacking_slots = lacking;
-  return p->now_ms - p->lacking_since >= UNSERVED_MS ? lacking : 0;
+  return once_steady(&p->lacking, served < SLOT_COUNT ? SLOT_COUNT - served : 0, p->now_ms);
+}
+
+/* The reports of removed shards count too. A follower cannot tell, because its own map may be far behind. */
+static uint32_t count_excess(struct poller *p, bool is_confirmed) {
+  uint64_t served = is_confirmed ? shard_map_slots(p->map, SLOT_OWNED, NULL) : 0;
+  for (size_t i = 0; i < p->count; i++)
+    if (i != p->map->self && p->shards[i].state.view.is_reachable) served += p->shards[i].state.report.served_slots;
+  return once_steady(&p->excess, p->is_primary && served > SLOT_COUNT ? served - SLOT_COUNT : 0, p->now_ms);
 }
 
 static struct poll_reply live_report(const dw_status *s, const struct shard_view *own) {
@@ -247,11 +263,12 @@ static void look_at_own_shard(struct poller *p) {
   const bool is_confirmed = shard_is_confirmed(shared->e), announces = decide_addresses(p, own, is_confirmed);
   own->is_polled = (p->is_primary || !is_confirmed) && !peer_entry_matches(&own->entry, &p->status);
   const bool replaced = !is_confirmed && is_replaced(p, own);
-  const uint32_t unserved = count_unserved(p, is_confirmed);
+  const uint32_t unserved = count_unserved(p, is_confirmed), excess = count_excess(p, is_confirmed);
   pthread_mutex_lock(&shared->mu);
   shared->live = live;
   shared->is_replaced = replaced;
   shared->unserved_slots = unserved;
+  shared->excess_slots = excess;
   snprintf(shared->addresses, sizeof shared->addresses, "%s", announces ? p->addresses : "");
   pthread_mutex_unlock(&shared->mu);
   if (announces) service_wake(&shared->learner);
@@ -260,18 +277,8 @@ static void look_at_own_shard(struct poller *p) {
 /* ---- polling --------------------------------------------------------------------------------------- */
 
 static void take_map(struct poller *p, struct node_poll *poll, struct buf *map) {
-  struct shard_peers *shared = p->shared;
-  if (shard_map_decode(map->data, map->len, &p->fetched) == DW_OK) shard_notice_map(shared->e, &p->fetched);
-  pthread_mutex_lock(&shared->mu);
-  const bool fits = shared->inbox_n < INBOX_MAPS;
-  if (fits) shared->inbox[shared->inbox_n++] = *map;
-  pthread_mutex_unlock(&shared->mu);
-  if (!fits) {
-    buf_free(map);
-    poll->fetched = (struct map_hashes){0};
-  }
-  *map = (struct buf){0};
-  service_wake(&shared->learner);
+  const bool is_valid = shard_map_decode(map->data, map->len, &p->fetched) == DW_OK; /* if not, the learner complains */
+  if (!shard_peers_take_map(p->shared->e, is_valid ? &p->fetched : NULL, map)) poll->fetched = (struct map_hashes){0};
 }
 
 /* `fds` has the events of the shard's nodes, and gets their new descriptors. */
@@ -285,11 +292,13 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
                            .now_ms = p->now_ms,
                            .round_ms = is_missed ? p->tick_ms : p->round_ms,
                            .needs_slots = p->is_primary};
+  if (w->polls_as == POLL_SLOWLY) step.round_ms = p->now_ms - p->now_ms % SLOW_ROUND_MS;
+  step.sends_map = p->is_primary && peer_is_removed_by_force(&w->entry) && shard_is_confirmed(step.e);
   if (!is_own) step.fetch = w->state.view.is_reachable ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP;
   for (size_t i = 0; i < w->count; i++) {
     struct node_poll *poll = &w->polls[i];
     if (refetch) poll->fetched = (struct map_hashes){0};
-    if (is_own ? w->is_polled : !w->is_gone) {
+    if (is_own ? w->is_polled : w->polls_as != POLL_NO_MORE) {
       node_poll_step(poll, &step, fds[i].revents != 0);
     } else {
       node_poll_close(poll);

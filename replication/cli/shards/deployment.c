@@ -28,6 +28,8 @@ static int judge_node(struct search *s, const char *address, dw_bytes info, char
   switch (node_info_standing(info, s->cluster, s->min_epoch)) {
   case NODE_IS_PRIMARY: snprintf(s->primary, ADDRESS_BYTES, "%s", address); return DW_OK;
   case NODE_IN_OTHER_CLUSTER:
+    if (!node_info_value(info, "dw_shard_changes").data)
+      return dw_fail(DW_INVALID, "%s belongs to another cluster, which is not a shard", address);
     return dw_fail(DW_INVALID, "%s belongs to another cluster; if it was restored, run dabbawal shard confirm %s",
                    address, address);
   case NODE_IS_REPLACED: return dw_fail(DW_READ_ONLY, "%s is a primary that has been replaced", address);

@@ -9,6 +9,7 @@
 #include "replication/util/text.h"
 
 #define STATUS_MS 5000u
+#define PROBE_MS 1000u /* for a shard that has already failed to answer */
 
 cJSON *shard_read_status(const struct deployed_shard *s) {
   cJSON *status = NULL;
@@ -64,6 +65,8 @@ static bool add_reported(cJSON *o, const struct deployed_shard *s) {
   const cJSON *view;
   bool ok = unreached && (move ? cJSON_AddItemToObject(o, "move", move) : json_null(o, "move"));
   if (!ok) cJSON_Delete(move);
+  const double excess = field_number(status, "excess_slots");
+  ok = ok && cJSON_AddNumberToObject(o, "excess_slots", excess > 0 ? excess : 0);
   cJSON_ArrayForEach(view, field_list(status, "shards")) {
     if (!field_false(view, "reachable")) continue;
     cJSON *one = json_append_object(unreached);
@@ -71,6 +74,17 @@ static bool add_reported(cJSON *o, const struct deployed_shard *s) {
   }
   cJSON_Delete(status);
   return ok;
+}
+
+static bool add_ordinary_node(cJSON *o, const struct deployed_shard *s) {
+  char one[ADDRESS_BYTES];
+  bool found = false, from_router;
+  for (const char *rest = s->entry.addresses; !s->map && !found && address_next(&rest, one);) {
+    struct shard_map *map;
+    found = server_read_map(one, PROBE_MS, &map, &from_router) == DW_OK && !map;
+    free(map);
+  }
+  return json_text(o, "ordinary_node", found ? one : NULL);
 }
 
 static bool add_shard(cJSON *list, const struct deployment *d, const struct deployed_shard *s) {
@@ -85,7 +99,8 @@ static bool add_shard(cJSON *list, const struct deployment *d, const struct depl
          json_u64(o, "slot_count", slot_set_count(&slots)) && add_slots(o, "slots", &slots) &&
          add_slots(o, "planned_slots", &planned) && add_slots_in_state(o, "retained_slots", s->map, SLOT_RETAINED) &&
          add_slots_in_state(o, "garbage_slots", s->map, SLOT_GARBAGE) &&
-         cJSON_AddNumberToObject(o, "rate", s->map ? (double)s->map->rate : 0) && add_reported(o, s);
+         cJSON_AddNumberToObject(o, "rate", s->map ? (double)s->map->rate : 0) && add_reported(o, s) &&
+         add_ordinary_node(o, s);
 }
 
 static bool add_all(cJSON *o, const struct deployment *d) {
@@ -112,12 +127,20 @@ static void print_shard(const cJSON *all, const cJSON *s) {
   const cJSON *other;
   printf("%s: %s, %s\n", field_text(s, "name"), field_text(s, "state"), describe_field(s, "slots").text);
   printf("  primary %s; nodes %s\n", json_get_text(s, "primary", "unknown"), json_get_text(s, "addresses", ""));
-  if (field_is(s, "state", "unreachable"))
+  if (*field_text(s, "ordinary_node"))
+    printf("  %s answers as an ordinary cluster, which accepts the keys of all shards\n"
+           "  if it was restored to a time before dabbawal shard init, stop it, and restore a later time\n"
+           "  without such a backup, see dabbawal shard remove --force in docs/guides/shard-recovery.md\n",
+           field_text(s, "ordinary_node"));
+  else if (field_is(s, "state", "unreachable"))
     printf("  %s\n  if it runs at other addresses, name one of them to dabbawal shard confirm\n",
            field_text(s, "error"));
   if (field_is(s, "state", "unconfirmed"))
     printf("  it was restored, copied, promoted by force or replaced; see dabbawal shard confirm %s --dry-run\n",
            field_text(s, "primary"));
+  if (field_number(s, "excess_slots") > 0)
+    printf("  CRITICAL: it sees that two shards serve at least %.0f of the slots; see dabbawal doctor %s\n",
+           field_number(s, "excess_slots"), field_text(s, "primary"));
   if (*field_text(s, "planned_slots"))
     printf("  receiving %s: %s\n", describe_field(s, "planned_slots").text, shard_describe_move(s).text);
   if (*field_text(s, "planned_slots") && field_number(s, "rate") > 0)

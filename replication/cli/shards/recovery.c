@@ -5,8 +5,44 @@
 
 #include "replication/cli/shards/shard_command.h"
 #include "replication/server/status/status_fields.h"
+#include "replication/two_phase/remote_list.h"
 
 #define IF_GONE "If it is gone for good and has no backup, run dabbawal shard remove --force"
+
+/* ---- the nodes of the cluster that loses a shard's name ---------------------------------------------- */
+
+/* Both are lists of addresses. A silent one accepts connections, as a frozen process does, which may go on later. */
+struct old_nodes {
+  char running[DW_LINK_REMOTES_BYTES], silent[DW_LINK_REMOTES_BYTES];
+};
+
+static bool is_node_of(const struct shard_map *map, const struct deployed_shard *s) {
+  if (!map || !map->is_confirmed) return false;
+  const struct shard_entry *own = &map->shards[map->self];
+  return shard_history_equal(own->history, s->entry.history) ||
+         (s->map && hash128_eq(&map->deployment, &s->map->deployment) && strcmp(own->name, s->entry.name) == 0);
+}
+
+/* After a forced promotion or a restore in place, the entry also lists nodes of the unconfirmed cluster itself. */
+static struct old_nodes find_old_nodes(const struct deployed_shard *s) {
+  struct old_nodes old = {0};
+  char own[DW_LINK_REMOTES_BYTES], one[ADDRESS_BYTES];
+  if (!s->map || shard_read_addresses(s->primary, own)) own[0] = 0;
+  for (const char *rest = s->entry.addresses; address_next(&rest, one);) {
+    struct shard_map *map;
+    if (remote_list_has(own, one)) continue;
+    if (cluster_read_map(one, &map) == DW_TIMEOUT) remote_list_add(old.silent, one);
+    if (is_node_of(map, s)) remote_list_add(old.running, one);
+    free(map);
+  }
+  return old;
+}
+
+static void print_precondition(const struct deployed_shard *s) {
+  printf("Keep the old nodes of shard %s stopped, or wipe their data directories. One that starts may accept writes, "
+         "which are then lost.\n",
+         s->entry.name);
+}
 
 /* ---- confirm ----------------------------------------------------------------------------------------- */
 
@@ -14,24 +50,38 @@ static bool needs_confirmation(const struct deployed_shard *s) {
   return s->is_named && s->map && !s->is_confirmed;
 }
 
-/* Finds a confirmed primary that runs under the name of this unconfirmed shard. Each address is a search of its own,
- * because after a forced promotion the list has both primaries. */
-static bool find_old_primary(const struct deployed_shard *s, char primary[ADDRESS_BYTES]) {
+/* Each address is a search of its own, because after a forced promotion a node may name the unconfirmed primary. */
+static bool find_old_primary(const struct deployed_shard *s, const struct old_nodes *old, char primary[ADDRESS_BYTES]) {
   char one[ADDRESS_BYTES];
   bool found = false;
-  for (const char *rest = s->entry.addresses; !found && address_next(&rest, one);) {
+  for (const char *rest = old->running; !found && address_next(&rest, one);) {
     struct shard_map *map;
-    if (cluster_find_primary(one, NULL, primary) || cluster_read_map(primary, &map) || !map) continue;
-    const struct shard_entry *own = &map->shards[map->self];
-    found = map->is_confirmed && hash128_eq(&map->deployment, &s->map->deployment) &&
-            strcmp(own->name, s->entry.name) == 0 && strcmp(primary, s->primary) != 0;
+    if (cluster_find_primary(one, NULL, primary) || cluster_read_map(primary, &map)) continue;
+    found = is_node_of(map, s) && strcmp(primary, s->primary) != 0;
     free(map);
   }
   return found;
 }
 
+/* Even a follower may have acknowledged writes that the unconfirmed cluster lacks. */
+static int check_stopped(const struct cli_call *c, const struct deployed_shard *s) {
+  const struct old_nodes old = find_old_nodes(s);
+  char primary[ADDRESS_BYTES];
+  if (find_old_primary(s, &old, primary))
+    return cli_fail(c->name, EXIT_RUNTIME,
+                    "shard %s still runs at %s; nothing was changed. To replace it, stop it or give "
+                    "--replace-running. To read %s as a separate copy, run dabbawal shard leave %s --force",
+                    s->entry.name, primary, s->primary, s->primary);
+  if (!old.running[0] && !old.silent[0]) return EXIT_OK;
+  return cli_fail(c->name, EXIT_RUNTIME,
+                  "a node of shard %s %s at %s, and may have later writes; nothing was changed. To keep them, %s. To "
+                  "lose them, stop it or give --replace-running",
+                  s->entry.name, old.running[0] ? "still runs" : "accepts connections but does not answer",
+                  old.running[0] ? old.running : old.silent,
+                  old.running[0] ? "promote it with dabbawal promote" : "restart it");
+}
+
 static int check_confirmation(const struct cli_call *c, const struct deployment *d) {
-  char old[ADDRESS_BYTES];
   bool gains_slots = false;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count + d->removed; s++) {
     gains_slots |= needs_confirmation(s);
@@ -40,11 +90,7 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
       return cli_fail(c->name, EXIT_RUNTIME,
                       "shard %s has been removed; to read its keys, run dabbawal shard leave %s --force", s->entry.name,
                       s->primary);
-    if (needs_confirmation(s) && !shard_flag.replace_running && find_old_primary(s, old))
-      return cli_fail(c->name, EXIT_RUNTIME,
-                      "shard %s still runs at %s; nothing was changed. To replace it, stop it or give "
-                      "--replace-running. To read %s as a separate copy, run dabbawal shard leave %s --force",
-                      s->entry.name, old, s->primary, s->primary);
+    if (needs_confirmation(s) && !shard_flag.replace_running && check_stopped(c, s)) return EXIT_RUNTIME;
   }
   if (d->count == 1 && !d->shards[0].is_confirmed && !shard_flag.alone)
     return cli_fail(c->name, EXIT_RUNTIME,
@@ -69,22 +115,31 @@ static void stop_old_primary(const struct cli_call *c, const struct deployed_sha
 }
 
 static int replace(const struct cli_call *c, struct deployment *d, struct deployed_shard *s) {
-  char addresses[DW_LINK_REMOTES_BYTES], old[ADDRESS_BYTES];
+  char addresses[DW_LINK_REMOTES_BYTES], primary[ADDRESS_BYTES];
   int code = cli_result(c, shard_read_addresses(s->primary, addresses));
   if (code) return code;
-  const bool is_running = shard_flag.replace_running && find_old_primary(s, old);
+  const struct old_nodes old = shard_flag.replace_running ? find_old_nodes(s) : (struct old_nodes){0};
+  const bool is_running = find_old_primary(s, &old, primary);
   printf("The cluster at %s takes the place of shard %s.\n", addresses, s->entry.name);
+  if (old.running[0]) printf("These old nodes still run, so stop them: %s\n", old.running);
+  if (old.silent[0]) printf("These old nodes accept connections but do not answer, so kill them: %s\n", old.silent);
+  print_precondition(s);
   if (!shard_flag.dry_run) code = cli_result(c, shard_send_with_maps(d, s, WORDS("REPLACE", addresses)));
   if (code) return code;
   if (!shard_flag.dry_run) code = shard_tell_others(c, d, s);
-  if (is_running) stop_old_primary(c, s, old);
+  if (is_running) stop_old_primary(c, s, primary);
   return code;
 }
 
 static int look_at_named(const struct cli_call *c, struct deployment **d) {
   deployment_free(*d);
   if (deployment_look_from(c->word, c->count, d)) return cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
-  return *d ? EXIT_OK : cli_fail(c->name, EXIT_RUNTIME, "%s is not a shard, so it needs no confirmation", c->word[0]);
+  if (*d) return EXIT_OK;
+  return cli_fail(
+      c->name, EXIT_RUNTIME,
+      "%s is not a shard. If it is a shard's restore to a time before dabbawal shard init, stop it, and see "
+      "docs/guides/shard-recovery.md",
+      c->word[0]);
 }
 
 static int confirm(const struct cli_call *c, struct deployment *d, struct deployed_shard *s) {
@@ -102,6 +157,29 @@ static int announce(const struct cli_call *c, struct deployment *d, struct deplo
     if (rc == DW_OK) rc = shard_send(s->primary, WORDS("REPLACE", addresses), NULL, 0);
   }
   return rc ? cli_result(c, rc) : shard_tell_others(c, d, s);
+}
+
+static unsigned served_twice(const struct deployment *d, size_t loser, size_t winner, struct slot_set *out) {
+  *out = (struct slot_set){0};
+  for (unsigned slot = 0; loser != winner && d->shards[loser].is_confirmed && slot < SLOT_COUNT; slot++)
+    if (d->server[slot] == winner && d->shards[loser].map->slots[slot].state == SLOT_OWNED) slot_set_add(out, slot);
+  return slot_set_count(out);
+}
+
+/* A shard that was confirmed with --alone gives up slots once it gets the maps of the others. A slot that has moved
+ * during the look also seems to be served twice, but only until the source's map is read again. */
+static int print_losses(const struct cli_call *c, struct deployment *d) {
+  struct slot_set slots;
+  for (size_t loser = 0; loser < d->count; loser++)
+    for (size_t winner = 0; winner < d->count; winner++) {
+      if (!served_twice(d, loser, winner, &slots)) continue;
+      if (shard_read_map_again(c, &d->shards[loser])) return EXIT_RUNTIME;
+      if (served_twice(d, loser, winner, &slots))
+        printf(
+            "Shard %s stops serving %s, which belong to shard %s. The writes that it has accepted for them are lost.\n",
+            d->shards[loser].entry.name, slots_describe(&slots).text, d->shards[winner].entry.name);
+    }
+  return EXIT_OK;
 }
 
 static void print_outcome(const struct cli_call *c, const struct deployment *d) {
@@ -125,6 +203,7 @@ int shard_confirm(struct cli_call *c) {
   struct deployment *d = NULL;
   int code = look_at_named(c, &d);
   if (code == EXIT_OK) code = check_confirmation(c, d);
+  if (code == EXIT_OK) code = print_losses(c, d);
   for (size_t i = 0; code == EXIT_OK && i < d->count; i++)
     if (needs_confirmation(&d->shards[i])) code = replace(c, d, &d->shards[i]);
   if (code == EXIT_OK && !shard_flag.dry_run) {
@@ -274,27 +353,23 @@ static int send_removed_entry(const struct deployed_shard *to, const struct depl
   return rc;
 }
 
-static bool is_node_of(const char *address, const struct deployed_shard *s) {
-  struct shard_map *map;
-  if (cluster_read_map(address, &map) || !map) return false;
-  const bool is_ours = map->is_confirmed && shard_history_equal(map->shards[map->self].history, s->entry.history);
-  free(map);
-  return is_ours;
-}
-
 /* A shard that only this command cannot reach, or that is between two primaries, would go on serving its slots. */
 static int check_gone(const struct cli_call *c, const struct deployment *d, const struct deployed_shard *lost) {
-  char one[ADDRESS_BYTES];
   int code = EXIT_OK;
   if (lost->map)
     return cli_fail(c->name, EXIT_RUNTIME, "shard %s answers at %s; remove it without --force, which keeps its keys",
                     lost->entry.name, lost->primary);
   if (lost->entry.is_removed) return EXIT_OK;
-  for (const char *rest = lost->entry.addresses; address_next(&rest, one);)
-    if (is_node_of(one, lost))
-      return cli_fail(c->name, EXIT_RUNTIME,
-                      "a node of shard %s still runs at %s; promote it, which keeps the keys, or stop it",
-                      lost->entry.name, one);
+  const struct old_nodes old = find_old_nodes(lost);
+  if (old.running[0])
+    return cli_fail(c->name, EXIT_RUNTIME,
+                    "a node of shard %s still runs at %s; promote it, which keeps the keys, or stop it",
+                    lost->entry.name, old.running);
+  if (old.silent[0])
+    return cli_fail(c->name, EXIT_RUNTIME,
+                    "a node of shard %s accepts connections but does not answer at %s; restart it, which keeps the "
+                    "keys, or kill it",
+                    lost->entry.name, old.silent);
   for (const struct deployed_shard *s = d->shards; code == EXIT_OK && s < d->shards + d->count; s++) {
     cJSON *status = s->map ? shard_read_status(s) : NULL;
     if (field_true(field_find(status, "shards", "name", lost->entry.name), "reachable"))
@@ -314,7 +389,11 @@ int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_s
   if (!reachable) return cli_fail(c->name, EXIT_RUNTIME, "no shard answers; name a node of a running shard");
   for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
     if (d->server[slot] == DEPLOYMENT_NOBODY && shard_last_owner(d, slot) == lost) slot_set_add(&slots, slot);
-  printf("Remove shard %s, and give up the keys of its %s.\n", lost->entry.name, slots_describe(&slots).text);
+  if (slot_set_count(&slots))
+    printf("Remove shard %s, and give up the keys of its %s.\n", lost->entry.name, slots_describe(&slots).text);
+  else
+    printf("Remove shard %s, which has no slots.\n", lost->entry.name);
+  print_precondition(lost);
   int code = EXIT_OK;
   for (const struct deployed_shard *s = d->shards; !shard_flag.dry_run && s < d->shards + d->count; s++)
     if (s->map && (send_removed_entry(s, lost) || cancel_moves_of(s, &slots)))

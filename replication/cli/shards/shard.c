@@ -55,6 +55,11 @@ static int leave(struct cli_call *c, struct deployment **deployment) {
   struct slot_set slots;
   if (!s->map) return cli_fail(c->name, EXIT_RUNTIME, "%s", s->error.text);
   const bool is_free = s->map->shards[s->map->self].is_removed || s->map->is_leaving;
+  if (!shard_flag.force && !is_free && s->entry.is_removed)
+    return cli_fail(c->name, EXIT_RUNTIME,
+                    "shard %s has been removed, but this cluster has not stored that, and may have old keys. To read "
+                    "them, run dabbawal shard leave %s --force",
+                    s->entry.name, s->primary);
   if (!shard_flag.force && !is_free && (d->count > 1 || !s->is_confirmed))
     return cli_fail(c->name, EXIT_RUNTIME,
                     "shard %s is neither removed nor the only confirmed shard. Run dabbawal shard remove first, or use "
@@ -147,7 +152,7 @@ cli_table cli_shard = {
   {"shard", "confirm", "NODE...", 1, MAX_SHARDS, run, ACTS, "let a restored shard serve again",
    "After a restore, a start from a copy or a forced promotion, a shard serves no slot until you confirm it. The command "
    "gives the shard's name to NODE's cluster, tells the other shards, and keeps the slots that have not moved since. It "
-   "refuses while another primary runs under that name. Name a node of each restored shard; its addresses may be "
+   "refuses while an old node runs under that name. Name a node of each restored shard; its addresses may be "
    "new. You can also name running shards that the restored ones do not know, or whose addresses have all changed. "
    "See docs/guides/shard-recovery.md.",
    FLAGS(SWITCH("--alone", shard_flag.alone, "state that the deployment has no other shard"),

@@ -2,7 +2,7 @@
 #include "replication/server/status/shard_status.h"
 
 #include "engine/shard/shard.h"
-#include "replication/shards/poll_reply.h"
+#include "replication/shards/peers.h"
 
 /* @rows sharding */
 const struct field_spec shard_fields[] = {
@@ -105,6 +105,7 @@ const struct field_spec shard_peer_fields[] = {
 int shard_status_get(dw_engine *e, struct shard_status *out) {
   out->count = 0;
   if (!shard_in_use(e)) return DW_OK;
+  out->excess_slots = shard_peers_excess_slots(e);
   const int rc = dw_shard_status_get(e, &out->own);
   return rc == DW_OK ? dw_shard_list(e, out->at, DW_MAX_SHARDS, &out->count) : rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -123,10 +124,11 @@ static bool add_shard(cJSON *list, const dw_shard *s) {
   return differences != NULL;
 }
 
-/* @status sharding.move (object): The moves to this shard. Only the primary carries them out.
+/* @status sharding.excess_slots (number): The served slots beyond 16,384. Only primaries count them.
+ * @status sharding.move (object): The moves to this shard. Only the primary carries them out.
  * @status sharding.shards (array): All shards, as this node sees them. */
 bool shard_status_json_fill(cJSON *o, const struct shard_status *s) {
-  if (!json_fields(o, shard_fields, &s->own) ||
+  if (!json_fields(o, shard_fields, &s->own) || !json_u64(o, "excess_slots", s->excess_slots) ||
       !json_fields(cJSON_AddObjectToObject(o, "move"), shard_move_fields, &s->own))
     return false;
   cJSON *list = cJSON_AddArrayToObject(o, "shards");

@@ -1,8 +1,10 @@
 """Tests `dabbawal shard` and --all-shards on real nodes.   usage: cli_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: asan seconds=15
+# test: asan seconds=40
 
+import concurrent.futures
 import json
 import pathlib
+import shutil
 import sys
 import threading
 
@@ -13,6 +15,7 @@ from scenes import has_lua, play, says
 from shard_cluster import PASSWORD, Shard, Shards
 
 LOW, HIGH = "{b}", "{a}"  # hash tags of the slots 3300 and 15495
+KEEP_STOPPED = "stopped, or wipe their data directories"
 
 
 def shard(*words, **options):
@@ -161,11 +164,68 @@ def a_restored_shard_replaces_the_running_one(processes):
     says(shard("confirm", new, "--replace-running", code=1), "--alone")
     says(shard("confirm", new, b, "--replace-running", "--dry-run"), "would stop")
     assert a.call("GET", LOW) == "old"
-    says(shard("confirm", new, b, "--replace-running"), f"{a.addresses} was still running", "serves 8192 slots (0-8191)")
+    says(shard("confirm", new, b, "--replace-running"), f"{a.addresses} was still running", "serves 8192 slots (0-8191)", KEEP_STOPPED)
     assert new.call("GET", LOW) == "old" and new.ask("GET", HIGH).startswith("MOVED") and b.call("GET", HIGH) == "new"
     assert a.ask("SET", LOW, "lost") != "OK"
     assert by_name(b, "primary") == {"a": new.addresses, "b": b.addresses}
     says(shard("confirm", new), "is confirmed")
+
+
+def a_running_follower_prevents_a_confirmation(processes):
+    shards = Shards(processes, archive=True)
+    (a,) = shards.start("a", nodes=2)
+    primary, follower = a.nodes
+    primary.await_archived()
+    new = restore(shards, a, "new")
+    primary.kill()
+    says(shard("confirm", new, "--alone", code=1), f"still runs at {follower.address}", "promote it")
+    says(new.ask("GET", LOW), "CLUSTERDOWN")
+    says(shard("confirm", new, "--alone", "--replace-running"), f"still run, so stop them: {follower.address}")
+
+
+def a_frozen_node_counts_as_running(processes):
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    b.primary.await_archived()
+    new = restore(shards, b, "new")
+    b.primary.freeze()
+    with concurrent.futures.ThreadPoolExecutor() as pool:  # each command waits for the frozen node
+        commands = ("confirm", new), ("remove", a, "b", "--force")
+        for said in pool.map(lambda words: shard(*words, code=1), commands):
+            says(said, f"accepts connections but does not answer at {b.addresses}")
+
+
+def a_shard_is_restored_to_a_time_before_the_others(processes):
+    shards = Shards(processes, archive=True)
+    a = shards.cluster("a")
+    a.call("SET", LOW, "v")
+    before_init = a.primary.await_archived()
+    alone = shards.enroll(a).primary.await_archived()
+    (b,) = shards.start("b")
+    shards.move("8192-16383", b)
+
+    def restore_in_place(lsn):
+        shutil.rmtree(a.primary.kill().dir)
+        dabbawal("restore", shards.archive_url("a"), a.primary.dir, "--go-on", "--to-lsn", lsn)
+        a.primary.start("--name", "a1")
+
+    restore_in_place(before_init)
+    eventually("the end of the redirects", lambda: b.ask("GET", LOW), lambda reply: reply.startswith("CLUSTERDOWN"))
+    assert a.addresses not in b.call("CLUSTER", "NODES")
+    said = shard("status", b)
+    says(said, f"{a.addresses} answers as an ordinary cluster", "restore a later time")
+    assert "shard confirm" not in said, said
+    says(shard("confirm", a, code=1), "before dabbawal shard init")
+
+    restore_in_place(alone)
+    shard("confirm", a, "--alone")
+    says(b.primary.await_finding("slots-served-twice")["what"], "8192 of the slots")
+    says(shard("status", b), "two shards serve at least 8192")
+    for dry_run in ("--dry-run",), ():
+        says(shard("confirm", a, b, *dry_run), "Shard a stops serving 8192 slots (8192-16383), which belong to shard b")
+    b.await_status("the repair", lambda status: not status["excess_slots"])
+    says(a.ask("GET", HIGH), "MOVED")
+    assert b.ask("GET", LOW) == f"MOVED 3300 {a.addresses}" and "stops serving" not in shard("confirm", a, b)
 
 
 def commands_for_a_copy_leave_the_original_alone(processes):
@@ -300,12 +360,14 @@ def a_lost_shard_is_removed_by_force(processes):
     await_missed(b, a, c)
     says(shard("remove", a, "b", "--force", "--dry-run"), "8192 slots (8192-16383)")
     assert not status(a)["removed"]
-    shard("remove", a, "b", "--force")
+    says(shard("remove", a, "b", "--force"), KEEP_STOPPED)
+    says(a.ask("GET", HIGH), "CLUSTERDOWN", "has been removed")
     assert status(c)["removed"] == ["b"] and status(c)["slots_without_owner"] == "8192-16383"
     says(shard("claim", a, "c", "9000", code=1), "shard a has kept the keys")
     says(shard("claim", a, "c"), "Shard a has kept the keys of 8192 slots", "no slot to claim")
     says(shard("claim", c, "a"), "with the keys that it has kept")
     assert by_name(c, "slot_count") == {"a": 16384, "c": 0} and a.call("GET", HIGH) == "kept"
+    says(shard("remove", a, "b", "--force"), "which has no slots")
 
     b.primary.start()
     assert b.ask("GET", HIGH) != "lost"
@@ -327,6 +389,7 @@ def a_shard_with_a_running_node_is_not_removed_by_force(processes):
     follower.kill()
     shard("remove", a, "b", "--force")
     shard("claim", a, "a")
+    await_("the claim in the replies to polls", lambda: "served_slots:16384" in a.call("DW.SHARD", "POLL"))
 
     # A follower cannot commit what it learns, and `a` answers only after the follower has begun to start.
     a.primary.freeze()
@@ -337,6 +400,12 @@ def a_shard_with_a_running_node_is_not_removed_by_force(processes):
         client.call("READONLY")
         says(client.ask("GET", HIGH), "CLUSTERDOWN")
     thaw.join()
+
+    # Nor can a primary without its follower.
+    follower.kill()
+    primary.start()
+    for command in "confirm", "leave":
+        says(shard(command, primary.address, code=1), "has been removed", f"shard leave {primary.address} --force")
 
 
 def the_only_shard_that_is_left_is_restored(processes):
@@ -354,9 +423,16 @@ def the_only_shard_that_is_left_is_restored(processes):
     eventually("the claim", lambda: tool("shard", "claim", new.addresses, "a"), lambda done: done.returncode == 0)
     assert new.call("GET", LOW) == "v" and new.call("SET", HIGH, "v") == "OK"
 
+    b.primary.start()  # it knows only the old address of `a`
+    b.await_status("the news of its removal", lambda status: status["removed"])
+    new.primary.kill()
+    b.primary.stop().start()
+    assert b.ask("SET", HIGH, "lost") == f"MOVED 15495 {new.addresses}"
+
 
 play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach_all_shards, a_restored_shard_replaces_the_running_one,
      all_shards_are_restored_at_new_addresses, a_forced_promotion_needs_a_confirmation, a_lost_shard_is_removed_by_force,
      shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
-     the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone)
+     the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
+     a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others)

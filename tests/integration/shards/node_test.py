@@ -24,7 +24,8 @@ def bad_input_is_refused_and_changes_are_audited(processes):
     for words, error in (("INIT a/b 127.0.0.1:1", "name"), ("INIT a 127.0.0.1", "port"), ("INIT a 127.0.0.1:1 USER", "syntax"),
                          ("INIT a 127.0.0.1:1 RATE 1", "syntax"), ("INIT a 127.0.0.1:1 CREDENTIALS ../x", "credentials"),
                          ("JOIN a 127.0.0.1:1 nonsense", "shard map"), ("PLAN 16384", "slot"), ("PLAN 1 RATE -1", "RATE"),
-                         ("PLAN 1", "not a shard"), ("LEAVE NOW", "syntax"), (f"LEARN{' x' * 129}", "at most 128")):
+                         ("PLAN 1", "not a shard"), ("LEAVE NOW", "syntax"), ("NOTICE x", "shard map"),
+                         (f"LEARN{' x' * 129}", "at most 128")):
         says(a.ask("DW.SHARD", *words.split()), "ERR", error)
     shards.enroll(a)
     add_user(a.primary, "app", "-@all", "+get", "~*")
@@ -33,12 +34,20 @@ def bad_input_is_refused_and_changes_are_audited(processes):
         says(eventually("a reply to a poll", lambda: app.ask("DW.SHARD", "POLL"), lambda text: "LOADING" not in text), "shard:a\n", "users:0\n")
         for words in "STATUS", "PLAN 1", "LEAVE FORCE":
             says(app.ask("DW.SHARD", *words.split()), "NOPERM")
+    add_user(a.primary, "writer", "+@all", "-@link", "~*")
+    add_user(a.primary, "puller", "-@all", "+@link", "+@read", "~*")
+    dabbawal("user", "add", a.addresses, "shards", "link,read,write", "--new-password-file", "/dev/stdin", stdin=PASSWORD,
+             env={"DABBAWAL_USER": a.primary.login[0], "DABBAWAL_PASSWORD": a.primary.login[1]})
+    for user, reply in ("writer", "NOPERM"), ("puller", "NOPERM"), ("shards", "OK"):
+        with a.primary.connect(login=(user, PASSWORD)) as client:
+            says(client.ask("DW.SHARD", "NOTICE", a.map()), reply)
+    assert a.status()["confirmed"]
     assert "users:0\n" not in a.call("DW.SHARD", "POLL")
     a.call("DW.SHARD", "LEARN", a.map())
     a.call("DW.SHARD", "LEAVE")
     await_("the audit log", lambda: "dw.shard|leave" in [e.get("what") for e in a.primary.audit_entries() if not e.get("why")])
     done = [e["what"] for e in a.primary.audit_entries() if e["event"] == "setting" and not e.get("why")]
-    assert done == [f"dw.shard|init a {a.addresses} USER root CREDENTIALS shards", "dw.shard|learn", "dw.shard|leave"], done
+    assert done == [f"dw.shard|init a {a.addresses} USER root CREDENTIALS shards", "dw.shard|notice", "dw.shard|learn", "dw.shard|leave"], done
     assert a.status() is None
 
 

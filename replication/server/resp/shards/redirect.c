@@ -56,6 +56,8 @@ void redirect_reply(struct conn *c, struct buf *out, const struct dw_message *wh
     reply_own_primary(c, out, why->slot);
   else if (topology_primary(c, map, map->slots[why->slot].owner, &to))
     reply_moved(out, why->slot, &to);
+  else if (map->shards[map->slots[why->slot].owner].is_removed)
+    resp_error(out, "CLUSTERDOWN the shard of slot %u has been removed; see 'dabbawal shard status'", why->slot);
   else
     resp_error(out, "CLUSTERDOWN the shard of slot %u has no known primary", why->slot);
 }

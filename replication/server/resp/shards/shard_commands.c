@@ -11,7 +11,7 @@
 #include "replication/shards/peers.h"
 #include "replication/util/address.h"
 
-/* ---- MAP, STATUS and POLL -------------------------------------------------------------------------- */
+/* ---- MAP, STATUS, POLL and NOTICE ------------------------------------------------------------------ */
 
 static int read_map(struct admin_call *call) {
   struct shard_map *map = call->state;
@@ -47,6 +47,26 @@ static enum handled poll_command(struct conn *c, const struct cmd *cmd) {
   buf_free(&text);
   return HANDLED;
 }
+
+static int decode_map(dw_bytes bytes, struct shard_map **out) {
+  if (!(*out = shard_map_create())) return DW_NO_MEMORY;
+  const int rc = shard_map_decode(bytes.data, bytes.size, *out);
+  return rc == DW_CORRUPT ? dw_fail(DW_INVALID, "an argument is not a shard map; pass the reply to DW.SHARD MAP") : rc;
+}
+
+/* Unlike LEARN, it needs no commit, so it also stops a follower or a primary that has too few followers. */
+static int notice(struct admin_call *call) {
+  const dw_bytes bytes = admin_arg(call, 2);
+  struct shard_map *map;
+  struct buf copy = {0};
+  int rc = decode_map(bytes, &map);
+  if (rc == DW_OK && !shard_in_use(call->e)) rc = dw_fail(DW_INVALID, "this cluster is not a shard");
+  if (rc == DW_OK) rc = buf_append(&copy, bytes.data, bytes.size);
+  if (rc == DW_OK) (void)shard_peers_take_map(call->e, map, &copy);
+  free(map);
+  return rc;
+}
+ADMIN_COMMAND(notice_command) = {.run = notice, .operators = true, .event = "setting"};
 
 /* ---- changes --------------------------------------------------------------------------------------- */
 
@@ -134,12 +154,6 @@ static int parse(struct admin_call *call) {
   return rc;
 }
 
-static int decode_map(dw_bytes bytes, struct shard_map **out) {
-  if (!(*out = shard_map_create())) return DW_NO_MEMORY;
-  const int rc = shard_map_decode(bytes.data, bytes.size, *out);
-  return rc == DW_CORRUPT ? dw_fail(DW_INVALID, "an argument is not a shard map; pass the reply to DW.SHARD MAP") : rc;
-}
-
 /* Erasures do not reach a removed shard, so it first begins to purge the values that it has held. The trial spares a
  * shard that would refuse the step. A shard that has only heard of its removal is unconfirmed, and needs no step. */
 static int remove_shard(dw_engine *e, const struct shard_step *step) {
@@ -190,12 +204,15 @@ ADMIN_COMMAND(change_command) = {.parse = parse,
 
 /* A change of the map can hide any key, or send it to another cluster. */
 #define CHANGES_SLOTS (ADMIN_CHANGE | PERM_READ | PERM_WRITE | EVERY_KEY)
+/* The shards' login has these, with which it can also take over the slots. */
+#define STOPS_SLOTS (PERM_LINK | PERM_READ | PERM_WRITE | EVERY_KEY | RECORDS_ITSELF)
 
 /* clang-format off */
 static const struct subcommand subs[] = {
     {"map", 2, ANY_USER | NEVER_DENIED, map_command, "", "Returns the shard map that this node has applied, in binary form, or nil if the cluster is not a shard.", 0},
     {"status", 2, PERM_MONITOR, status_command, "", "Returns the state of this shard, its moves and its view of the other shards as JSON, or nil.", 0},
     {"poll", 2, ANY_USER | NEVER_DENIED, poll_command, "", "Returns this node's role and a hash of its map. The nodes of the other shards send it once a second.", 0},
+    {"notice", 3, STOPS_SLOTS, notice_command, "<map>", "Stops this node from serving if the map shows that its shard was removed by force. The primaries of the other shards send it.", 0},
     {"init", -4, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] [USER <user>] [CREDENTIALS <name>]", "Makes this cluster the first shard, with all slots. The addresses are its own Redis ports. USER and CREDENTIALS are as in LOGIN.", 0},
     {"join", -5, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] <map> [USER <user>] [CREDENTIALS <name>]", "Makes this empty cluster a shard without slots, given another shard's map. Pass its new map to LEARN on the other shards.", 0},
     {"login", -2, CHANGES_SLOTS, change_command, "[USER <user>] [CREDENTIALS <name>]", "Sets how this shard logs in to the others. CREDENTIALS names a directory in link-credentials/ of each node's data directory.", 0},

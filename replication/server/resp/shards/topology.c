@@ -72,6 +72,9 @@ bool topology_primary(struct conn *c, const struct shard_map *map, unsigned inde
   struct shard_view view;
   shard_peers_view(c->s->e, &map->shards[index], &view);
   if (!view.is_reachable) shard_peers_poll_now(c->s->e);
+  /* A shard that has given its slots away knows their owners, for as long as it runs. */
+  if (peer_is_removed_by_force(&map->shards[index]) || (map->shards[index].is_removed && !view.is_reachable))
+    return false;
   return address_split(view.primary.address, out->host, &out->port);
 }
 

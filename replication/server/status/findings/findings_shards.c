@@ -84,6 +84,18 @@ static void look_at_slots(const struct look *l) {
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
 }
 
+/* @finding slots-served-twice (critical): Two shards accept writes to the same slots. */
+static void look_at_excess(const struct look *l) {
+  const double excess = field_number(l->sharding, "excess_slots");
+  if (!(excess > 0)) return;
+  struct finding *f =
+      findings_add(l->all, "slots-served-twice", FINDING_CRITICAL, "",
+                   "Two shards serve at least %.0f of the slots, and one of them will lose its writes", excess);
+  sentences_add(f->advice, "If a shard that was removed by force runs, stop its nodes. If a shard was confirmed with "
+                           "--alone, name a node of each shard to `dabbawal shard confirm`, first with --dry-run");
+  COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
+}
+
 static bool is_unreachable(const cJSON *shard) {
   return field_number(shard, "unreachable_ms") >= UNREACHABLE_MS;
 }
@@ -178,6 +190,7 @@ void findings_of_shards(struct findings *all, const cJSON *status, const char *s
     look_at_confirmation(&l);
   else
     look_at_slots(&l);
+  look_at_excess(&l);
   look_at_reach(&l);
   look_at_move(&l);
   look_at_copies(&l);

@@ -105,6 +105,34 @@ START_TEST(a_new_node_is_announced_unless_its_host_is_unknown) {
 }
 END_TEST
 
+START_TEST(a_stranger_at_the_address_of_the_primary_gets_no_redirects) {
+  setup();
+  expect_view("db1:1", true, 2);
+  results[0].state = POLL_FAILED;
+  results[2] = (struct poll_result){.address = "db3:3", .state = POLL_FAILED, .report.node_id = 3, .is_stranger = true};
+  expect_view("db1:1", false, 1);
+  results[0] = (struct poll_result){.address = "vip:1", .state = POLL_FAILED, .report.node_id = 1, .is_stranger = true};
+  expect_view("", false, 1);
+  results[1].report.is_primary = true;
+  expect_view("db2:2", true, 0);
+}
+END_TEST
+
+START_TEST(a_shard_that_was_removed_by_force_is_polled_until_all_nodes_have_left) {
+  setup();
+  entry.is_removed = true;
+  ck_assert_int_eq(peer_removed_polls(&entry, results, 3, 599999), POLL_USUALLY);
+  ck_assert_int_eq(peer_removed_polls(&entry, results, 3, 600000), POLL_NO_MORE);
+  results[0].is_stranger = true;
+  ck_assert_int_eq(peer_removed_polls(&entry, results, 3, 0), POLL_NO_MORE);
+  entry.history.gap_epoch = UINT64_MAX;
+  ck_assert_int_eq(peer_removed_polls(&entry, results, 3, 0), POLL_USUALLY);
+  ck_assert_int_eq(peer_removed_polls(&entry, results, 3, 600000), POLL_SLOWLY);
+  results[1].is_stranger = results[2].is_stranger = true;
+  ck_assert_int_eq(peer_removed_polls(&entry, results, 3, 0), POLL_NO_MORE);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("peer_rules");
   TCase *t = tcase_create("all");
@@ -114,6 +142,8 @@ int main(void) {
   tcase_add_test(t, delayed_followers_and_other_clusters_are_left_out);
   tcase_add_test(t, only_nodes_that_are_gone_for_good_lose_their_address);
   tcase_add_test(t, a_new_node_is_announced_unless_its_host_is_unknown);
+  tcase_add_test(t, a_stranger_at_the_address_of_the_primary_gets_no_redirects);
+  tcase_add_test(t, a_shard_that_was_removed_by_force_is_polled_until_all_nodes_have_left);
   suite_add_tcase(s, t);
   return check_main(s);
 }
