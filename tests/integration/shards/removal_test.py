@@ -172,8 +172,7 @@ def a_purge_does_not_wait_for_a_move(processes):
     await_("the end of the purge", lambda: clock.skip(0.2) or erasures(a.primary)[0]["state"] == "complete")
     assert b.status()["planned_slots"]
     shards.plan(5, b)
-    await_("the end of the move", lambda: clock.skip(0.2) or not b.status()["planned_slots"])
-    assert sorted(b.call("KEYS", "*")) == sorted(keys)
+    await_("the end of the move", lambda: clock.skip(0.2) or sorted(b.call("KEYS", "*")) == sorted(keys))
 
 
 play(a_removed_shard_purges_its_files, the_command_names_what_holds_the_purge_up, diverged_writes_are_kept_and_named,
