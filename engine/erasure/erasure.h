@@ -9,8 +9,7 @@
  *   later_writes.c  finds what a restore must keep of erased keys
  *   lost.c       notices and applies the erasures that a start from older data has lost
  *   links.c      exchanges the records with linked clusters; arrivals.c keeps out the erased data that links bring
- *   shards.c     deletes a shard's copies of keys that other shards serve
- *   inherited.c  passes the records of erasures on to other shards, and chooses those for the restore of a removed one
+ *   shards/      deletes a shard's copies of foreign keys, and passes the records of erasures on to other shards
  *   purge.c      each node removes the deleted data from its own files; diverged_files.c has the part for DIR/diverged
  *
  * Any thread may call these functions, without the engine's mutex. */

@@ -5,7 +5,7 @@
  *   "n" cluster -> the roster (nodes.c)
  *   "o" id -> an open erasure
  *   "c" id -> a closed one
- *   "i" id -> an erasure or a removal that a shard passes on (inherited.c) */
+ *   "i" id -> an erasure or a removal that a shard passes on (shards/inherited.c) */
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"

@@ -95,12 +95,15 @@ static int take_report(struct node_poll *p, struct poll_step *s, const struct sc
   p->failures = 0;
   s->has_news = true;
   if (s->sends_map && r.served_slots) return send_map(p, s);
-  const bool has_new_entries = r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash;
+  /* A report can be a second old, which is too old for a node that has just started. */
+  const bool has_new_entries =
+      !p->has_fetched || (r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash);
   const bool has_new_slots = s->needs_slots && r.hashes.slots != p->fetched.slots;
   if ((!has_new_entries && !has_new_slots) || s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP))
     return DW_OK;
   p->awaits = AWAITS_MAP;
   p->fetched = r.hashes;
+  p->has_fetched = true;
   return send_request(p, "DW.SHARD MAP\r\n", s->now_ms);
 }
 

@@ -1,5 +1,5 @@
 /* What a shard passes on with every move, so that the deployment remembers its erasures after the shard is gone. See
- * "Records of shards" in ../README.md. The keys and values are those of NS_ERASURES. engine/erasure/inherited.c has the
+ * "Records of shards" in ../README.md. The keys and values are those of NS_ERASURES. ../shards/inherited.c has the
  * code. */
 #ifndef DW_ENGINE_ERASURE_INTERFACE_INHERITED_H
 #define DW_ENGINE_ERASURE_INTERFACE_INHERITED_H

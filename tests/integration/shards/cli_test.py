@@ -212,6 +212,7 @@ def a_shard_is_restored_to_a_time_before_the_others(processes):
     restore_in_place(before_init)
     eventually("the end of the redirects", lambda: b.ask("GET", LOW), lambda reply: reply.startswith("CLUSTERDOWN"))
     assert a.addresses not in b.call("CLUSTER", "NODES")
+    assert [primary[1] for _, _, primary in b.call("CLUSTER", "SLOTS")] == [b.primary.resp] * 2
     said = shard("status", b)
     says(said, f"{a.addresses} answers as an ordinary cluster", "restore a later time")
     assert "shard confirm" not in said, said
@@ -389,7 +390,6 @@ def a_shard_with_a_running_node_is_not_removed_by_force(processes):
     follower.kill()
     shard("remove", a, "b", "--force")
     shard("claim", a, "a")
-    await_("the claim in the replies to polls", lambda: "served_slots:16384" in a.call("DW.SHARD", "POLL"))
 
     # A follower cannot commit what it learns, and `a` answers only after the follower has begun to start.
     a.primary.freeze()

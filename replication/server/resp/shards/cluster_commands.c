@@ -67,6 +67,7 @@ static void reply_slots_nodes(struct conn *c, const struct cluster_shard *shard,
   }
 }
 
+/* Some clients refuse a map with gaps. So if a slot's owner has no known address, they get this shard's CLUSTERDOWN. */
 static void reply_slots(struct conn *c, const struct shard_map *map) {
   struct cluster_shard shard;
   struct slot_range range;
@@ -77,6 +78,7 @@ static void reply_slots(struct conn *c, const struct shard_map *map) {
     const unsigned owner = map->slots[from].owner;
     (void)next_range(map, owner, &from, &range);
     topology_shard(c, map, owner, &shard);
+    if (!shard.nodes[0].port) topology_shard(c, map, map->self, &shard);
     reply_slots_nodes(c, &shard, range);
   }
 }

@@ -1,4 +1,4 @@
-/* See interface/inherited.h, and erasure.h for the readers of the records. */
+/* See ../interface/inherited.h, and ../erasure.h for the readers of the records. */
 #include "engine/erasure/interface/inherited.h"
 
 #include <stdlib.h>
