@@ -21,6 +21,7 @@ from processes import Processes  # noqa: E402
 from shard_cluster import SLOTS, Shard, Shards, key_in, key_slot  # noqa: E402
 
 POLL_S = 0.01
+TURNS = 10
 VALUE = os.urandom(25).hex() + "v" * 50
 
 
@@ -71,32 +72,36 @@ def cpu_seconds(shards: list[Shard]) -> float:
     return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
 
 
-def cpu_for_a_write(options: argparse.Namespace, deployments: int, count: int, loaded: int) -> float:
-    """Starts `count` shards in each deployment, and loads the first `loaded` of all at the same time."""
+def start_deployments(processes: Processes, options: argparse.Namespace, name: str, deployments: int, count: int) -> list[Shard]:
+    running: list[Shard] = []
+    for deployment in range(deployments):
+        shards = Shards(processes)
+        running += shards.start(*(f"{name}{deployment}s{number}n" for number in range(count)), nodes=options.nodes)
+        shards.balance()
+        shards.await_cleanup()
+    return running
+
+
+def compare_cpu(options: argparse.Namespace, loaded: int) -> dict[str, float]:
+    """Compares `loaded` deployments of one shard with as many shards of one large deployment. They take turns, because
+    the machine's speed drifts. Busy processes that share cores slow each other down, so both sides have the same number."""
+    def load(shard: Shard, number: int) -> None:
+        key = f"{{{key_in(number * SLOTS // options.shards)}}}:__rand_int__"
+        run("redis-benchmark", "-p", shard.primary.resp, "-n", options.writes // TURNS, "-r", 1000000, "-c", 8, "-P", 32, "-q", "SET", key, VALUE)
+
     with Processes("shards") as processes, concurrent.futures.ThreadPoolExecutor(loaded) as pool:
-        running: list[Shard] = []
-        for deployment in range(deployments):
-            shards = Shards(processes)
-            running += shards.start(*(f"d{deployment}s{number}n" for number in range(count)), nodes=options.nodes)
-            shards.balance()
-            shards.await_cleanup()
-
-        def load(number: int) -> None:
-            key = f"{{{key_in(number * SLOTS // len(running))}}}:__rand_int__"
-            run("redis-benchmark", "-p", running[number].primary.resp, "-n", options.writes, "-r", 1000000, "-c", 8, "-P", 32, "-q", "SET", key, VALUE)
-
-        before = cpu_seconds(running)
-        list(pool.map(load, range(loaded)))
-        return 1e6 * (cpu_seconds(running) - before) / (loaded * options.writes)
+        sides = [start_deployments(processes, options, "one", loaded, 1), start_deployments(processes, options, "many", 1, options.shards)]
+        before = [cpu_seconds(side) for side in sides]
+        for turn in range(TURNS):
+            for side in sides if turn % 2 else reversed(sides):
+                list(pool.map(load, side[:loaded], range(loaded)))
+        one, many = (1e6 * (cpu_seconds(side) - then) / (loaded * options.writes) for side, then in zip(sides, before, strict=True))
+    return {f"CPU, {loaded} loaded, 1 shard, us": one, f"CPU, {loaded} loaded, {options.shards} shards, us": many,
+            f"CPU, {loaded} loaded, ratio": many / one}
 
 
 def cpu(options: argparse.Namespace) -> dict[str, float]:
-    """Busy processes that share cores slow each other down, so each pair of figures has the same number of them."""
-    n = options.shards
-    return {"CPU, 1 shard, us": cpu_for_a_write(options, 1, 1, 1),
-            f"CPU, {n} shards, 1 loaded, us": cpu_for_a_write(options, 1, n, 1),
-            f"CPU, {n} times 1 shard, all loaded, us": cpu_for_a_write(options, n, 1, n),
-            f"CPU, {n} shards, all loaded, us": cpu_for_a_write(options, 1, n, n)}
+    return compare_cpu(options, 1) | compare_cpu(options, options.shards)
 
 
 def main() -> None:
@@ -108,7 +113,7 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=1000000)
     parser.add_argument("--elements", type=int, default=10000000)
     parser.add_argument("--shards", type=int, default=8)
-    parser.add_argument("--writes", type=int, default=300000, help="for each shard")
+    parser.add_argument("--writes", type=int, default=500000, help="for each loaded shard")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     use_programs(options.build)
