@@ -46,9 +46,12 @@ def a_removed_shard_purges_its_files(processes):
     assert a.call("DW.ONCE", token(), "GETSET", secret["name"], "x") == secret["string"]
     says(a.ask("DW.SHARD", "REMOVE"), "still owns")
     assert not erasures(a.primary)
-    eventually("the purge", lambda: remove(b, a, "--no-wait"), lambda text: OPEN in text)
+    empty(shards, a, b)
     assert all(secret.find(node.dir) for node in a.nodes)
-    clock.skip(61)  # a token keeps its reply for a minute
+    # A token keeps its reply for a minute. A skip during the erasure would count as work, and lengthen its pauses.
+    clock.skip(61)
+    for shard in shards:
+        await_("the follower to return", lambda shard=shard: shard.ask("DW.SHARD", "CANCEL", 0) == "OK")
     says(remove(b, a), SUCCESS)
     assert not (found := secret.find(*(node.dir for node in a.nodes))), found
     assert len(erasures(a.primary)) == 1 and b.call("GET", secret["name"]) == "x"
