@@ -1,16 +1,17 @@
 """Tests `dabbawal shard` and --all-shards on real nodes.   usage: cli_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: asan seconds=40
+# test: asan seconds=50
 
 import concurrent.futures
 import json
 import pathlib
 import shutil
+import socket
 import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, dabbawal, tool
-from processes import await_, eventually
+from processes import HOST, PATIENCE_S, await_, eventually
 from scenes import has_lua, play, says
 from shard_cluster import PASSWORD, Shard, Shards
 
@@ -193,6 +194,19 @@ def a_frozen_node_counts_as_running(processes):
         commands = ("confirm", new), ("remove", a, "b", "--force")
         for said in pool.map(lambda words: shard(*words, code=1), commands):
             says(said, f"accepts connections but does not answer at {b.addresses}")
+
+
+def a_host_that_drops_connections_counts_as_stopped(processes):
+    """The kernel drops new connections while a listener's queue is full."""
+    shards = Shards(processes)
+    a, b = shards.start("a", "b")
+    address = HOST, b.primary.kill().resp
+    a.primary.freeze()  # its poll must not take the only place in the queue
+    with socket.create_server(address, backlog=0), socket.create_connection(address, PATIENCE_S):
+        a.primary.thaw()
+        await_missed(b, a)
+        shard("remove", a, "b", "--force")
+    assert status(a)["removed"] == ["b"]
 
 
 def a_shard_is_restored_to_a_time_before_the_others(processes):
@@ -435,4 +449,5 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
-     a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others)
+     a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
+     a_host_that_drops_connections_counts_as_stopped)
