@@ -9,6 +9,7 @@
 #include "replication/two_phase/remote_list.h"
 
 #define REMOVED_MS 600000u /* for which a removed shard that is unreachable is polled as usual */
+#define GRACE_MS 3000u     /* for which a node stays listed after it was last seen connected */
 
 /* ---- views ----------------------------------------------------------------------------------------- */
 
@@ -24,10 +25,26 @@ static struct shard_node node_of(const struct poll_result *r) {
   return node_at(r->report.node_id, r->report.address, r->address, r->report.applied_lsn);
 }
 
-static void add_follower(struct shard_view *v, struct shard_node node) {
-  for (unsigned i = 0; i < v->follower_count; i++)
-    if (v->followers[i].id == node.id) return;
-  if (v->follower_count < SHARD_VIEW_FOLLOWERS && node.id != v->primary.id) v->followers[v->follower_count++] = node;
+/* Returns false if the node is listed already, or if there is no room. */
+static bool add_node(struct shard_view *v, struct shard_node node, uint64_t seen_ms) {
+  for (unsigned i = 0; i < v->node_count; i++)
+    if (v->nodes[i].id == node.id) return false;
+  if (v->node_count == SHARD_VIEW_NODES) return false;
+  node.seen_ms = seen_ms;
+  v->nodes[v->node_count++] = node;
+  return true;
+}
+
+static void add_follower(struct shard_view *v, struct shard_node node, uint64_t now_ms) {
+  if (v->follower_count < SHARD_VIEW_FOLLOWERS && node.id != v->primary.id && add_node(v, node, now_ms))
+    v->follower_count++;
+}
+
+/* Keeps a node of the previous view during its grace period, unless another node has taken its address. */
+static void keep_node(struct shard_view *v, const struct shard_node *node, uint64_t now_ms) {
+  for (unsigned i = 0; i < v->node_count; i++)
+    if (strcmp(v->nodes[i].address, node->address) == 0) return;
+  if (now_ms - node->seen_ms < GRACE_MS) (void)add_node(v, *node, node->seen_ms);
 }
 
 void peer_view_init(const struct shard_entry *entry, struct shard_view *v) {
@@ -66,8 +83,16 @@ static void forget_stranger(struct shard_view *v, const struct poll_result *all,
       v->primary = (struct shard_node){0};
 }
 
+static bool could_serve_reads(const struct shard_entry *entry, const struct poll_result *all, size_t count,
+                              uint64_t node_id) {
+  for (const struct poll_result *r = all; r < all + count; r++)
+    if (answers(entry, r) && r->report.node_id == node_id) return !r->report.is_delayed;
+  return false;
+}
+
 const struct poll_reply *peer_view_update(struct shard_view *v, const struct shard_entry *entry,
-                                          const struct poll_result *all, size_t count) {
+                                          const struct poll_result *all, size_t count, uint64_t now_ms) {
+  const struct shard_view old = *v;
   const struct poll_result *primary = NULL, *witness = NULL;
   uint64_t term = 0;
   bool is_pending = false;
@@ -88,11 +113,14 @@ const struct poll_reply *peer_view_update(struct shard_view *v, const struct sha
     v->epoch = witness->report.epoch;
   }
   if (!primary) forget_stranger(v, all, count);
-  v->follower_count = 0;
+  v->follower_count = v->node_count = 0;
+  if (primary) (void)add_node(v, v->primary, now_ms);
   for (const struct poll_result *r = all; r < all + count; r++)
     if (answers(entry, r) && !r->report.is_primary && r->report.is_connected && !r->report.is_delayed &&
         epoch_term(r->report.epoch) == term)
-      add_follower(v, node_of(r));
+      add_follower(v, node_of(r), now_ms);
+  for (const struct shard_node *node = old.nodes; node < old.nodes + old.node_count; node++)
+    if (could_serve_reads(entry, all, count, node->id)) keep_node(v, node, now_ms);
   if (primary) v->error[0] = 0;
   if (primary || !is_pending) v->is_reachable = primary != NULL;
   if (!primary && !is_pending) explain(v, entry, all, count);
@@ -105,7 +133,8 @@ static dw_lsn applied_of(const dw_status *s, uint64_t node_id) {
   return node_id == s->node_id ? s->applied_lsn : 0;
 }
 
-void peer_view_update_own(struct shard_view *v, const dw_status *s) {
+void peer_view_update_own(struct shard_view *v, const dw_status *s, uint64_t now_ms) {
+  const struct shard_view old = *v;
   v->is_reachable = s->role == DW_PRIMARY
                         ? !s->fenced
                         : s->primary_state == DW_PEER_STREAMING || s->primary_state == DW_PEER_CATCHING_UP;
@@ -113,10 +142,13 @@ void peer_view_update_own(struct shard_view *v, const dw_status *s) {
   if (s->primary_client[0])
     v->primary = node_at(s->primary_node, s->primary_client, "", applied_of(s, s->primary_node));
   v->epoch = s->epoch;
-  v->follower_count = 0;
+  v->follower_count = v->node_count = 0;
+  if (v->is_reachable && v->primary.id) (void)add_node(v, v->primary, now_ms);
   for (const dw_member *m = s->members; m < s->members + s->member_count; m++)
     if (m->role != DW_PRIMARY && m->client_address[0] && !delay_status_has(s, m->node_id))
-      add_follower(v, node_at(m->node_id, m->client_address, "", applied_of(s, m->node_id)));
+      add_follower(v, node_at(m->node_id, m->client_address, "", applied_of(s, m->node_id)), now_ms);
+  for (const struct shard_node *node = old.nodes; node < old.nodes + old.node_count; node++)
+    if (!delay_status_has(s, node->id)) keep_node(v, node, now_ms);
 }
 
 static bool same_node(const struct shard_node *a, const struct shard_node *b) {
@@ -124,10 +156,11 @@ static bool same_node(const struct shard_node *a, const struct shard_node *b) {
 }
 
 bool peer_views_equal(const struct shard_view *a, const struct shard_view *b) {
-  if (a->epoch != b->epoch || a->is_reachable != b->is_reachable || a->follower_count != b->follower_count)
+  if (a->epoch != b->epoch || a->is_reachable != b->is_reachable || a->follower_count != b->follower_count ||
+      a->node_count != b->node_count)
     return false;
-  for (unsigned i = 0; i < a->follower_count; i++)
-    if (!same_node(&a->followers[i], &b->followers[i])) return false;
+  for (unsigned i = 0; i < a->node_count; i++)
+    if (!same_node(&a->nodes[i], &b->nodes[i])) return false;
   return same_node(&a->primary, &b->primary);
 }
 

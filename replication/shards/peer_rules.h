@@ -19,9 +19,9 @@ void peer_view_init(const struct shard_entry *, struct shard_view *); /* of a sh
 /* Updates another shard's view from the results for its addresses. Returns the report of its primary, or NULL if the
  * shard is not reachable or has not answered yet. */
 const struct poll_reply *peer_view_update(struct shard_view *, const struct shard_entry *, const struct poll_result *,
-                                          size_t count);
+                                          size_t count, uint64_t now_ms);
 /* Updates the view of this node's own shard. */
-void peer_view_update_own(struct shard_view *, const dw_status *);
+void peer_view_update_own(struct shard_view *, const dw_status *, uint64_t now_ms);
 bool peer_views_equal(const struct shard_view *, const struct shard_view *); /* as shard_peers_changes defines it */
 
 enum removed_polls { POLL_USUALLY, POLL_SLOWLY, POLL_NO_MORE };

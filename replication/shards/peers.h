@@ -14,21 +14,26 @@ void shard_peers_stop(dw_engine *);
 void shard_peers_destroy(dw_engine *); /* also after an error */
 
 #define SHARD_VIEW_FOLLOWERS 15u /* further followers are left out */
+#define SHARD_VIEW_NODES (1 + SHARD_VIEW_FOLLOWERS)
 
 struct shard_node {
   uint64_t id; /* 0: not known yet */
   /* Its Redis port. In this node's own shard the host may be a wildcard, which conn_reach replaces. */
   char address[DW_ADDRESS_BYTES];
   dw_lsn applied_lsn; /* at the last poll */
+  uint64_t seen_ms;   /* in `nodes` of a view: when it was last seen connected, by monotonic_ms */
 };
 
 struct shard_view {
   /* The last known primary. Until the shard has answered, it is the first address of the shard's entry. The address
    * is empty once a node that is not this shard has answered there. */
   struct shard_node primary;
-  uint64_t epoch; /* of that primary; 0: the shard has not answered yet */
-  unsigned follower_count;
-  struct shard_node followers[SHARD_VIEW_FOLLOWERS]; /* the connected ones that serve clients, except delayed ones */
+  uint64_t epoch;          /* of that primary; 0: the shard has not answered yet */
+  unsigned follower_count; /* of the connected ones that serve clients, except delayed ones */
+  /* Those followers, the primary while it is reachable, and the nodes that were among them in the last few seconds.
+   * Followers reconnect after a change of roles, and clients close their connections to a node that is not listed. */
+  struct shard_node nodes[SHARD_VIEW_NODES];
+  unsigned node_count;
   /* The last poll reached the primary. For the own shard: this node is the primary, or is connected to it. It is also
    * true until the first poll has ended. */
   bool is_reachable;
@@ -42,8 +47,8 @@ static inline bool peer_is_removed_by_force(const struct shard_entry *entry) {
 
 /* Copies the cached view of a shard, given its entry in a map of this node. Takes a short lock, and does no I/O. */
 void shard_peers_view(dw_engine *, const struct shard_entry *, struct shard_view *out);
-/* Rises whenever a view changes, except for its `applied_lsn` and `error`. Read it before the views that you cache, and
- * also watch shard_changes. Takes no lock. */
+/* Rises whenever a view changes, except for its `applied_lsn`, `seen_ms` and `error`. Read it before the views that you
+ * cache, and also watch shard_changes. Takes no lock. */
 uint64_t shard_peers_changes(const dw_engine *);
 /* Asks for an immediate poll of all shards, and returns at once. Frequent calls are combined. */
 void shard_peers_poll_now(dw_engine *);

@@ -162,7 +162,7 @@ static void publish(struct poller *p, size_t index) {
 
 static void update_view(struct poller *p, size_t index) {
   struct watched_shard *w = &p->shards[index];
-  const struct poll_reply *primary = peer_view_update(&w->state.view, &w->entry, w->results, w->count);
+  const struct poll_reply *primary = peer_view_update(&w->state.view, &w->entry, w->results, w->count, p->now_ms);
   if (primary) w->state.report = *primary;
   publish(p, index);
   w->polls_as = w->entry.is_removed && !w->state.view.is_reachable
@@ -255,7 +255,7 @@ static void look_at_own_shard(struct poller *p) {
   struct shard_peers *shared = p->shared;
   struct watched_shard *own = &p->shards[p->map->self];
   if (dw_status_get(shared->e, &p->status)) return;
-  peer_view_update_own(&own->state.view, &p->status);
+  peer_view_update_own(&own->state.view, &p->status, p->now_ms);
   publish(p, p->map->self);
   const struct poll_reply live = live_report(&p->status, &own->state.view);
   if (live.is_primary && !p->is_primary) atomic_store(&shared->refetch, true);

@@ -146,10 +146,10 @@ class Applications:
             app.errors.clear()
 
     def switch_over(self, shard):
-        """When they update their maps, node-redis and Jedis can close connections that another job still uses."""
+        """When it updates its map, node-redis can close connections that another job still uses."""
         switch_over(shard)
         self.shards.await_agreement()
-        self.await_rounds(f"the switchover in {shard.name}", tolerated="Disconnects client|Pool not open")
+        self.await_rounds(f"the switchover in {shard.name}", tolerated="Disconnects client")
         for app in self.all:
             app.errors.clear()
 

@@ -9,8 +9,9 @@ import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from nodes import Refused, dabbawal, kill_and_promote, patiently, read_reply, run
-from processes import HOST, await_
+from processes import HOST, await_, eventually
 from scenes import play, says
 from shard_cluster import PASSWORD, Shards, key_in, key_slot
 
@@ -151,6 +152,26 @@ def topology(processes):
     says(run("redis-benchmark", "--cluster", "-p", a.primary.resp, "-n", 100, "-c", 2, "-t", "set", "-q"), "requests per second")
 
 
+@clock.controlled()
+def nodes_stay_listed(processes):
+    """Clients close their connections to a node that is not listed. The slow clock lets a loaded machine keep to the grace period."""
+    def listed(node):
+        return sorted(port for _, port, *_ in node.call("CLUSTER", "SLOTS")[0][2:])
+
+    (a,) = Shards(processes).start("a", nodes=3)
+    old, (new, other), ports = a.primary, a.followers, sorted(node.resp for node in a.nodes)
+    with clock.slowed(5):
+        other.kill()  # for the others, this looks like a slow reconnection
+        dabbawal("switchover", old.address, new.address, *patiently(new))
+        for node in old, new:
+            assert listed(node) == ports, node.name
+            a.await_view("the switchover", a, lambda view: (view["primary"], view["followers"]) == (new.address, 1), node)
+            assert listed(node) == ports, node.name
+    clock.skip(3)
+    for node in old, new:
+        eventually(f"{node.name} to drop the dead follower", lambda node=node: listed(node), lambda seen: seen == sorted([old.resp, new.resp]))
+
+
 def slot_leaves(processes):
     shards = Shards(processes, archive=True)
     (a,), (b,) = shards.start("a", nodes=2), shards.start("b")
@@ -279,4 +300,4 @@ def publish(processes):
         says(narrow.ask("DW.RELAY", ""), "NOPERM", "all channels")
 
 
-play(redirects, fenced_primary, candidate_waits, topology, slot_leaves, hand_over, stalled_hand_over, publish)
+play(redirects, fenced_primary, candidate_waits, topology, nodes_stay_listed, slot_leaves, hand_over, stalled_hand_over, publish)

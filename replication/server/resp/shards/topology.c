@@ -98,12 +98,9 @@ static struct shard_node node_at(uint64_t id, const char *address, dw_lsn applie
   return node;
 }
 
-/* The cached view may be older than a change of roles, but it must not contradict a MOVED reply. The former primary
- * stays in it, because clients close their connections to a node that is not listed. */
+/* The cached view may be older than a change of roles, but it must not contradict a MOVED reply. */
 static void update_primary(const dw_status *v, struct shard_view *view) {
   const char *address = primary_in(v);
-  if (view->is_reachable && view->primary.id && view->follower_count < SHARD_VIEW_FOLLOWERS)
-    view->followers[view->follower_count++] = view->primary; /* topology_shard skips it if it still is the primary */
   if (view_is_master(v)) {
     view->primary = node_at(v->node_id, address, v->applied_lsn);
     view->epoch = v->epoch;
@@ -111,6 +108,11 @@ static void update_primary(const dw_status *v, struct shard_view *view) {
   } else if (*address && strcmp(address, view->primary.address) != 0) {
     view->primary = node_at(v->primary_node, address, 0);
   }
+}
+
+/* A primary that only a follower has named has no id. */
+static bool is_primary_of(const struct shard_view *view, const struct shard_node *node) {
+  return view->primary.id ? node->id == view->primary.id : strcmp(node->address, view->primary.address) == 0;
 }
 
 void topology_shard(struct conn *c, const struct shard_map *map, unsigned index, struct cluster_shard *out) {
@@ -122,9 +124,9 @@ void topology_shard(struct conn *c, const struct shard_map *map, unsigned index,
   out->term = epoch_term(view.epoch);
   add_node(c, map, index, &view.primary, view.is_reachable, out);
   bool has_myself = out->nodes[0].is_myself;
-  for (unsigned i = 0; i < view.follower_count; i++) {
-    if (view.followers[i].id == view.primary.id) continue;
-    add_node(c, map, index, &view.followers[i], true, out);
+  for (unsigned i = 0; i < view.node_count; i++) {
+    if (is_primary_of(&view, &view.nodes[i])) continue;
+    add_node(c, map, index, &view.nodes[i], true, out);
     has_myself |= out->nodes[out->count - 1].is_myself;
   }
   if (index != map->self || has_myself) return;

@@ -19,7 +19,7 @@ struct cluster_node {
 
 struct cluster_shard {
   unsigned count;
-  struct cluster_node nodes[2 + SHARD_VIEW_FOLLOWERS]; /* the primary comes first; this node is always in its shard */
+  struct cluster_node nodes[2 + SHARD_VIEW_NODES]; /* the primary comes first; this node is always in its shard */
   uint64_t term;
 };
 

@@ -11,11 +11,13 @@ static struct shard_entry entry;
 static struct poll_result results[3];
 static struct shard_view view;
 static dw_status status;
+static uint64_t now_ms;
 
 /* Node 1 is the primary, and nodes 2 and 3 follow it. Each listens on all hosts, and the entry uses names. */
 static void setup(void) {
   entry = (struct shard_entry){.addresses = "db1:1,db2:2,db3:3", .history.cluster_id.b = {7}};
   memset(&status, 0, sizeof status);
+  now_ms = 1000;
   for (unsigned i = 0; i < 3; i++) {
     results[i] = (struct poll_result){
         .state = POLL_ANSWERED,
@@ -29,11 +31,24 @@ static void setup(void) {
 }
 
 static void expect_view(const char *primary, bool is_reachable, unsigned followers) {
-  (void)peer_view_update(&view, &entry, results, 3);
+  (void)peer_view_update(&view, &entry, results, 3, now_ms);
   ck_assert_str_eq(view.primary.address, primary);
   ck_assert_int_eq(view.is_reachable, is_reachable);
   ck_assert_int_eq(view.error[0] == 0, is_reachable);
   ck_assert_uint_eq(view.follower_count, followers);
+}
+
+/* `ids` has one digit for each listed node. */
+static void expect_nodes(const char *ids) {
+  char listed[SHARD_VIEW_NODES + 1] = "";
+  for (unsigned i = 0; i < view.node_count; i++) listed[i] = (char)('0' + view.nodes[i].id);
+  ck_assert_str_eq(listed, ids);
+}
+
+static void expect_own_view(unsigned followers, const char *ids) {
+  peer_view_update_own(&view, &status, now_ms);
+  ck_assert_uint_eq(view.follower_count, followers);
+  expect_nodes(ids);
 }
 
 static void expect_addresses(bool is_complete, const char *expected) {
@@ -79,6 +94,51 @@ START_TEST(delayed_followers_and_other_clusters_are_left_out) {
   results[1].report.is_delayed = true;
   results[2].report = (struct poll_reply){.node_id = 3, .epoch = TERM(9), .cluster_id.b = {8}, .is_primary = true};
   expect_view("db1:1", true, 0);
+}
+END_TEST
+
+START_TEST(the_nodes_of_another_shard_stay_listed_while_they_reconnect) {
+  setup();
+  expect_view("db1:1", true, 2);
+  results[0].report.is_primary = results[0].report.is_connected = false;
+  results[1].report.is_primary = true;
+  results[1].report.epoch = TERM(2);
+  now_ms += 2999;
+  expect_view("db2:2", true, 0);
+  expect_nodes("213");
+  now_ms++;
+  expect_view("db2:2", true, 0);
+  expect_nodes("2");
+}
+END_TEST
+
+START_TEST(a_failed_or_delayed_node_of_another_shard_has_no_grace_period) {
+  setup();
+  expect_view("db1:1", true, 2);
+  results[1].state = POLL_FAILED;
+  results[2].report.is_delayed = true;
+  expect_view("db1:1", true, 0);
+  expect_nodes("1");
+}
+END_TEST
+
+START_TEST(the_nodes_of_the_own_shard_stay_listed_while_they_reconnect) {
+  setup();
+  status.role = DW_FOLLOWER;
+  status.primary_state = DW_PEER_STREAMING;
+  status.primary_node = 3;
+  strcpy(status.primary_client, "127.0.0.1:3");
+  for (unsigned i = 0; i < 3; i++) status.members[i].role = i == 2 ? DW_PRIMARY : DW_FOLLOWER;
+  expect_own_view(2, "312");
+  status.role = status.members[0].role = DW_PRIMARY;
+  status.primary_node = status.member_count = 1;
+  strcpy(status.primary_client, "127.0.0.1:1");
+  now_ms += 2999;
+  expect_own_view(0, "132");
+  status.members[status.member_count++].node_id = 4; /* it has the address of node 2 */
+  expect_own_view(1, "143");
+  now_ms++;
+  expect_own_view(1, "14");
 }
 END_TEST
 
@@ -140,6 +200,9 @@ int main(void) {
   tcase_add_test(t, a_replaced_primary_that_still_answers_is_not_used);
   tcase_add_test(t, a_follower_reveals_a_primary_that_this_node_cannot_reach);
   tcase_add_test(t, delayed_followers_and_other_clusters_are_left_out);
+  tcase_add_test(t, the_nodes_of_another_shard_stay_listed_while_they_reconnect);
+  tcase_add_test(t, a_failed_or_delayed_node_of_another_shard_has_no_grace_period);
+  tcase_add_test(t, the_nodes_of_the_own_shard_stay_listed_while_they_reconnect);
   tcase_add_test(t, only_nodes_that_are_gone_for_good_lose_their_address);
   tcase_add_test(t, a_new_node_is_announced_unless_its_host_is_unknown);
   tcase_add_test(t, a_stranger_at_the_address_of_the_primary_gets_no_redirects);
