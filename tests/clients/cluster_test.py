@@ -22,11 +22,12 @@ import re
 import subprocess
 import sys
 import threading
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from beside_redis import peer_path
 from cache import cache_directory
-from nodes import Refused, dabbawal, patiently, read_reply, run
+from nodes import Node, Refused, dabbawal, patiently, read_reply, run
 from processes import HOST, PATIENCE_S, await_, eventually
 from scenes import BUILD, SOURCE, has_npm_packages, play, skip
 from shard_cluster import PASSWORD, Shards, key_slot
@@ -230,30 +231,41 @@ def redis_cli_follows_moves_and_failovers(processes):
 
 def the_benchmark_follows_moves_and_a_switchover(processes):
     """As with Valkey, it knows only the nodes that it connects to at its start, and exits if one of them is killed."""
+    def errors():
+        """The benchmark counts an error as a request and prints nothing, so this asks the nodes. It skips the codes that ask for a retry."""
+        return collections.Counter({(node.name, code): int(count) for node in filter(Node.is_running, processes.nodes)
+                                    for code, count in re.findall(r"errorstat_(\w+):count=(\d+)", node.call("INFO", "errorstats"))
+                                    if code not in ("MOVED", "TRYAGAIN", "CLUSTERDOWN")})
+
     def start(name, *flags):
+        earlier_errors.update(errors() - earlier_errors)
         return processes.run(name, program, "--cluster", "-h", HOST, "-p", b.primary.resp, "-c", 4, "--rps", 300, "-t", "incr", "-n", 10**9, "-q", *flags)
 
-    def await_writes():
-        """The benchmark counts a MOVED as a request, so this asks each primary."""
-        def positions():
+    def await_growth(what, counts, step):
+        """It has its own time limit, because await_ waits for minutes while the benchmark uses the CPU."""
+        def has_grown():
+            is_late, now = time.monotonic() > deadline, counts()
             assert benchmark.poll() is None, "the benchmark has ended"
-            return [shard.primary.status()["commit_lsn"] for shard in shards]
+            assert not (new := errors() - earlier_errors), f"the benchmark gets errors: {dict(new)}"
+            grown = all(count > then + step for count, then in zip(now, before, strict=True))
+            assert grown or not is_late, f"the benchmark has stalled: {what} went from {before} to {now}"
+            return grown
 
-        before = positions()
-        eventually("writes at each shard", positions, lambda now: all(lsn > then + 25 for lsn, then in zip(now, before, strict=True)))
+        before, deadline = counts(), time.monotonic() + PATIENCE_S / 2
+        await_(what, has_grown)
+
+    def await_writes():
+        await_growth("the LSNs of the shards", lambda: [shard.primary.status()["commit_lsn"] for shard in shards], 25)
 
     def await_increments(owner, slots):
-        def total():
-            return sum(int(owner.call("GET", key)) for key in owner.call("KEYS", "counter:*") if key_slot(key) in slots)
-
-        before = total()
-        await_("increments in the moved slots", lambda: total() > before + 15)
+        await_growth("the counters in the moved slots",
+                     lambda: [sum(int(owner.call("GET", key)) for key in owner.call("KEYS", "counter:*") if key_slot(key) in slots)], 15)
 
     program = f"{os.path.dirname(peer_path('valkey'))}/valkey-benchmark"
     if not os.path.exists(program):
         skip("Valkey is not installed; run ./dw setup full")
         return
-    shards = Shards(processes)
+    shards, earlier_errors = Shards(processes), collections.Counter()
     a, b = shards.add("a", nodes=3), shards.add("b")
     shards.move("8192-16383", b)
     shards.await_agreement()
