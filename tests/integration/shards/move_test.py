@@ -226,6 +226,9 @@ def the_source_keeps_its_copy_until_the_target_has_archived(processes):
     fill(a.primary, 10)
     shards.move(SLOT, b)
     assert a.status()["retained_slots"] == 1 and a.call("KEYS", "*") == []
+    assert a.call("SCAN", 0, "COUNT", 100) == ["0", []]
+    with a.primary.connect() as client:
+        assert client.pipeline("MULTI", "SCAN 0 COUNT 100", "EXEC")[-1] == [["0", []]]
     b.primary.restart("--archive", shards.archive_url("b"), "--archive-interval", "100ms")
     shards.await_cleanup()
     assert a.primary.metric("shard_deleted_keys_total") == [10]

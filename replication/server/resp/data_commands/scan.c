@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/conditional/key_guard.h"
 #include "engine/collections/encoding.h"
 #include "engine/collections/split_string.h"
 #include "engine/core/engine.h"
@@ -126,14 +127,18 @@ int scan_locate(dw_engine *e, struct cursors *cursors, bool routed, struct scan_
 }
 
 /* Collects the keys for one call, up to about `max_bytes`, and the key to continue at. The iterator includes expired
- * keys so that they count towards COUNT; otherwise a long run of them would block the event loop. */
+ * keys and those that the key guard hides, so that they count towards COUNT; otherwise a long run of them would block
+ * the event loop. */
 static int collect(dw_iter *it, const struct reading *r, uint64_t now_ms, struct scan_call *k) {
   const struct scan_options *o = &k->o;
-  int rc = DW_OK;
+  const struct key_guard *guard = key_guard_of(r->e);
+  const struct read_position at = {dw_iter_point(it).lsn, true};
+  int rc = guard ? guard->check_scan(r->e) : DW_OK;
   for (long long looked = 0; rc == DW_OK && at_readable(it, r); looked++, dw_iter_next(it)) {
     size_t n;
     const char *key = dw_iter_key(it, &n);
     if (looked == o->count || k->keys.len >= k->max_bytes) return buf_append(&k->next, key, n);
+    if (guard && !guard->shows(r->e, (struct slice){(const uint8_t *)key, n}, at)) continue;
     const struct value_head head = engine_iter_head(it);
     if (deadline_passed(value_expiry_ms(&head), now_ms)) continue;
     if (engine_iter_type(it) > VALUE_STREAM || !(o->types >> engine_iter_type(it) & 1)) continue;
