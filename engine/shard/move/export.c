@@ -101,8 +101,12 @@ int export_open(dw_engine *e, const struct export_request *request, struct slot_
     return rc;
   }
   log_reader_register(e, &x->log.watch, x->snapshot_lsn);
-  *out = x;
-  return DW_OK;
+  /* The target answers retries from the snapshot's tokens, so a deposed primary must not send those of lost writes. */
+  if ((rc = shard_await_safety(e)))
+    export_close(x);
+  else
+    *out = x;
+  return rc;
 }
 
 void export_close(struct slot_export *x) {

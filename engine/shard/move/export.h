@@ -17,8 +17,9 @@ struct export_request {
   struct slice terms; /* move_terms.h */
 };
 
-/* Takes a snapshot for those of *slots that this shard serves, and removes the others from the set. Errors: DW_CONFLICT
- * (there are none, or the target is not known yet), DW_READ_ONLY, those of move_terms_check, and those of the store. */
+/* Takes a snapshot for those of *slots that this shard serves, and removes the others from the set. It blocks until no
+ * failover can lose the snapshot. Errors: DW_CONFLICT (there are none, or the target is not known yet), DW_READ_ONLY,
+ * and those of move_terms_check, of shard_await_safety and of the store. */
 int export_open(dw_engine *, const struct export_request *, struct slot_set *slots, struct slot_export **);
 void export_close(struct slot_export *); /* ends its freeze soon; does not block, and accepts NULL */
 
