@@ -497,12 +497,12 @@ groups:
   - name: dabbawal-shards
     rules:
       - alert: DabbawalSlotsUnserved
-        expr: max by (cluster) (dabbawal_shard_unserved_slots > 0 or dabbawal_shard_confirmed == 0)
+        expr: max by (cluster) (dabbawal_shard_unserved_slots > 0 or dabbawal_shard_confirmed == 0 or dabbawal_shard_waiting == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: this shard is unconfirmed, or no shard serves some slots."
-          action: Run dabbawal doctor on this shard. It says whether to confirm a shard or to claim the slots.
+          summary: "{{ $labels.cluster }}: this shard is unconfirmed or waiting, or no shard serves some slots."
+          action: Run dabbawal doctor on this shard. It says what to do.
           runbook: docs/guides/shard-recovery.md
 
       - alert: DabbawalShardUnreachable

@@ -825,6 +825,8 @@ tests:
       - {series: 'dabbawal_shard_confirmed{cluster="b", instance="db2"}', values: 1x15}
       - {series: 'dabbawal_shard_unserved_slots{cluster="b", instance="db2"}', values: 0x15}
       - {series: 'dabbawal_shard_unserved_slots{cluster="d", instance="db4"}', values: 5x15}
+      - {series: 'dabbawal_shard_waiting{cluster="b", instance="db2"}', values: 0x15}
+      - {series: 'dabbawal_shard_waiting{cluster="e", instance="db5"}', values: 1x15}
       - {series: 'dabbawal_shard_peer_reachable{cluster="b", instance="db2", peer_shard="a"}', values: 1x15}
       - {series: 'dabbawal_shard_peer_reachable{cluster="b", instance="db2", peer_shard="c"}', values: 0x15}
       - {series: 'dabbawal_shard_move_stalled_seconds{cluster="b", instance="db2"}', values: 0+60x15}
@@ -838,6 +840,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalSlotsUnserved", alertstate="firing", severity="critical", cluster="a"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalSlotsUnserved", alertstate="firing", severity="critical", cluster="d"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalSlotsUnserved", alertstate="firing", severity="critical", cluster="e"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalShardUnreachable", alertstate="firing", severity="warning", cluster="b", peer_shard="c"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalMoveStalled", alertstate="firing", severity="warning", cluster="b"}'}
 

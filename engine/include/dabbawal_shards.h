@@ -23,7 +23,7 @@ DW_API uint32_t dw_key_slot(const void *key, size_t key_len);
 /* Later releases may add states. */
 typedef enum {
   DW_SLOT_SERVED,    /* by this cluster */
-  DW_SLOT_ARRIVING,  /* a hand-over to this shard is in progress, so try again shortly */
+  DW_SLOT_ARRIVING,  /* a hand-over is in progress, or this node is `waiting`, so try again shortly */
   DW_SLOT_ELSEWHERE, /* another shard is its owner */
   DW_SLOT_UNSERVED   /* this shard is named as its owner, but is unconfirmed or has lost the slot */
 } dw_slot_state;
@@ -90,7 +90,9 @@ typedef struct {
   uint64_t move_bytes_per_s; /* the plan's rate limit, or 0 */
   uint64_t moves, failed_attempts, copied_keys, copied_bytes, deleted_keys;
   uint64_t last_hold_us; /* for how long the last hand-over has held writes */
-  uint64_t reserved[8];
+
+  int waiting; /* 1 if this node has restarted, and serves no slot until the other shards have answered */
+  uint64_t reserved[7];
 } dw_shard_status;
 
 /* Errors: DW_NOT_FOUND (the cluster is not a shard), DW_INVALID (a NULL argument), DW_NO_MEMORY. */

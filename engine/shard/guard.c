@@ -21,7 +21,13 @@ enum slot_service shard_slot_service(dw_engine *e, uint16_t slot) {
   const enum slot_role role = s->role;
   if (role == ROLE_ELSEWHERE || role == ROLE_OUTDATED) return SLOT_ELSEWHERE;
   if (role == ROLE_LOST || !shard_is_confirmed(e)) return SLOT_UNSERVED;
-  return role == ROLE_OWNER && s->since <= engine_applied_lsn(e) ? SLOT_SERVED : SLOT_ARRIVING;
+  const bool is_served = role == ROLE_OWNER && s->since <= engine_applied_lsn(e) && !shard_of(e)->is_waiting;
+  return is_served ? SLOT_SERVED : SLOT_ARRIVING;
+}
+
+static const char *why_not_serving(dw_engine *e) {
+  return shard_is_confirmed(e) ? "it has restarted, and is waiting for the other shards; see `dabbawal shard status`"
+                               : "it was restored, copied, promoted by force or replaced; see `dabbawal shard confirm`";
 }
 
 static int refuse(dw_engine *e, uint16_t slot) {
@@ -34,10 +40,9 @@ static int refuse(dw_engine *e, uint16_t slot) {
                   owner->name, owner->addresses);
   } else {
     (void)dw_fail(DW_WRONG_SHARD, "nothing was done: this shard does not serve the key's slot %u, because %s", slot,
-                  service != SLOT_UNSERVED ? "the slot has only just arrived; try again"
-                  : shard_is_confirmed(e)
-                      ? "a restore has lost it; see `dabbawal shard claim`"
-                      : "it was restored, copied, promoted by force or replaced; see `dabbawal shard confirm`");
+                  !shard_serves(e)           ? why_not_serving(e)
+                  : service == SLOT_UNSERVED ? "a restore has lost it; see `dabbawal shard claim`"
+                                             : "the slot has only just arrived; try again");
   }
   pthread_mutex_unlock(&s->mu);
   return dw_fail_slot(DW_WRONG_SHARD, slot);
@@ -47,7 +52,7 @@ static int refuse(dw_engine *e, uint16_t slot) {
 
 /* A directory that is opened read-only serves no clients, and operators must be able to read it after a restore. */
 static bool may_serve(dw_engine *e) {
-  return shard_is_confirmed(e) || engine_is_read_only(e);
+  return shard_serves(e) || engine_is_read_only(e);
 }
 
 static bool shows_slot(dw_engine *e, uint16_t slot, struct read_position at) {
@@ -69,9 +74,7 @@ static int check_read(dw_engine *e, uint8_t ns, struct slice key, struct read_po
 }
 
 static int check_scan(dw_engine *e) {
-  if (may_serve(e)) return DW_OK;
-  return dw_fail(DW_STALE, "this shard was restored, copied, promoted by force or replaced, so it serves no keys; see "
-                           "`dabbawal shard confirm`");
+  return may_serve(e) ? DW_OK : dw_fail(DW_STALE, "this shard serves no keys, because %s", why_not_serving(e));
 }
 
 /* ---- writes ------------------------------------------------------------------------------------------ */
@@ -84,7 +87,7 @@ static bool is_frozen(struct write_view *v, uint16_t slot) {
 static bool may_change(struct write_view *v, struct slice key) {
   dw_engine *e = write_view_engine(v);
   const uint16_t slot = key_slot(key.data, key.n);
-  return live_slot(e, slot)->role == ROLE_OWNER && shard_is_confirmed(e) && !is_frozen(v, slot);
+  return live_slot(e, slot)->role == ROLE_OWNER && shard_serves(e) && !is_frozen(v, slot);
 }
 
 static int check_change(struct write_view *v, struct slice key) {
@@ -92,7 +95,7 @@ static int check_change(struct write_view *v, struct slice key) {
   dw_engine *e = write_view_engine(v);
   const uint16_t slot = key_slot(key.data, key.n);
   const enum slot_role role = live_slot(e, slot)->role;
-  return (role == ROLE_OWNER || role == ROLE_READY) && shard_is_confirmed(e) ? write_trigger_wait(v) : refuse(e, slot);
+  return (role == ROLE_OWNER || role == ROLE_READY) && shard_serves(e) ? write_trigger_wait(v) : refuse(e, slot);
 }
 
 int shard_restart_moves(struct write_view *v) {

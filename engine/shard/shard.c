@@ -131,6 +131,8 @@ static void take_effect(dw_engine *e, const struct shard_map *m) {
   s->map = m;
   if (!m || strcmp(s->heard.name, m->shards[m->self].name) != 0) s->heard = (struct shard_entry){0};
   s->is_replaced = m && shard_entry_replaces(&s->heard, &m->shards[m->self]);
+  const bool waits = m && !s->is_cleared && !m->shards[m->self].is_removed && shard_map_has_others(m);
+  if (atomic_exchange(&s->is_waiting, waits) != waits) s->has_other_slots = true;
   if (m) {
     const uint64_t gap = m->is_confirmed && !s->is_replaced ? m->shards[m->self].history.gap_epoch : UINT64_MAX;
     const bool has_other_gap = s->confirmed_gap != gap;
@@ -222,7 +224,7 @@ static uint64_t thaw_due_ns(dw_engine *e) {
 /* ---- the other hooks --------------------------------------------------------------------------------- */
 
 static bool is_foreign(dw_engine *e, const void *key, size_t klen) {
-  return shard_in_use(e) && (shard_of(e)->slots[key_slot(key, klen)].role != ROLE_OWNER || !shard_is_confirmed(e));
+  return shard_in_use(e) && (shard_of(e)->slots[key_slot(key, klen)].role != ROLE_OWNER || !shard_serves(e));
 }
 
 /* Foreign keys do not count towards the size limit, so the size changes with the slots, although nothing is put. */

@@ -27,7 +27,7 @@ void shard_unlisten(dw_engine *, struct shard_listener *); /* accepts one that i
 
 enum slot_service {
   SLOT_SERVED,
-  SLOT_ARRIVING,  /* it will soon be served here, or else elsewhere; a client should wait */
+  SLOT_ARRIVING,  /* a hand-over or this node's start (start.h) is not finished; a client should wait */
   SLOT_ELSEWHERE, /* another shard is its owner */
   SLOT_UNSERVED   /* the map names this shard, but it is unconfirmed or has lost the slot */
 };

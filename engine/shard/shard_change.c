@@ -10,6 +10,7 @@
 #include "engine/erasure/interface/inherited.h"
 #include "engine/format/features.h"
 #include "engine/role/history.h"
+#include "engine/shard/start.h"
 #include "engine/shard/state.h"
 #include "wal/base/status.h"
 
@@ -115,10 +116,14 @@ int shard_decide(void *arg, struct write_view *v, dw_batch *out) {
   bool was_removed[MAX_SHARDS];
   struct shard_map *m;
   int rc = shard_map_in_log(v, &m);
+  const struct shard_history history = shard_own_history(write_view_engine(v));
+  const bool was_named = rc == DW_OK && shard_map_names(m, history);
   if (rc == DW_OK) rc = check_step(v, step, m);
   if (rc == DW_OK) rc = shard_map_encode(m, &before);
   for (unsigned i = 0; rc == DW_OK && i < MAX_SHARDS; i++) was_removed[i] = !m->count || m->shards[i].is_removed;
-  if (rc == DW_OK) rc = shard_map_step(m, step, shard_own_history(write_view_engine(v)), write_view_lsn(v));
+  if (rc == DW_OK) rc = shard_map_step(m, step, history, write_view_lsn(v));
+  /* A cluster that takes its name only now cannot have been replaced. */
+  if (rc == DW_OK && !was_named && shard_map_names(m, history)) shard_clear(write_view_engine(v));
   if (rc == DW_OK) rc = note_removals(v, m, was_removed, out);
   if (rc == DW_OK) rc = shard_map_encode(m, &after);
   const bool is_same = slice_equal(buf_slice(&before), buf_slice(&after));
@@ -147,7 +152,7 @@ int shard_await_safety(dw_engine *e) {
   int rc = now.durable_lsn < now.applied.lsn ? dw_sync(e, NULL) : DW_OK;
   if (rc == DW_OK)
     rc = failover_safety_await(e, &(struct awaited_commit){now.applied.lsn, now.epoch, failover_safe_copies(e)}, 0);
-  return rc ? dw_fail_prefix(rc, "a hand-over needs enough followers that no failover can undo it") : DW_OK;
+  return rc ? dw_fail_prefix(rc, "a move needs enough followers that no failover can undo it") : DW_OK;
 }
 
 int shard_change(dw_engine *e, const struct shard_step *step, dw_lsn *lsn) {

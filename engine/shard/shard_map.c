@@ -45,6 +45,12 @@ bool shard_map_names(const struct shard_map *m, struct shard_history h) {
   return m->count && !own->is_pending && shard_history_equal(own->history, h);
 }
 
+bool shard_map_has_others(const struct shard_map *m) {
+  for (unsigned i = 0; i < m->count; i++)
+    if (shard_map_is_other(m, i)) return true;
+  return false;
+}
+
 unsigned shard_map_slots(const struct shard_map *m, enum slot_state state, struct slot_set *out) {
   unsigned count = 0;
   if (out) *out = (struct slot_set){0};

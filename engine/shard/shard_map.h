@@ -94,4 +94,10 @@ bool shard_map_names(const struct shard_map *, struct shard_history); /* compute
 /* Returns the number of slots in this state. `out` may be NULL. */
 unsigned shard_map_slots(const struct shard_map *, enum slot_state, struct slot_set *out);
 
+/* Returns true if the entry at this index is that of another shard, which is not removed. */
+static inline bool shard_map_is_other(const struct shard_map *m, unsigned index) {
+  return index != m->self && !m->shards[index].is_removed;
+}
+bool shard_map_has_others(const struct shard_map *);
+
 #endif

@@ -93,6 +93,22 @@ bool shard_entry_replaces(const struct shard_entry *a, const struct shard_entry 
   return is_newer(a, b) && !shard_history_equal(a->history, b->history);
 }
 
+static bool is_member(const struct shard_map *m, const struct shard_entry *entry) {
+  const int i = shard_map_find(m, entry->name);
+  return i >= 0 && !m->shards[i].is_removed && m->shards[i].incarnation == entry->incarnation &&
+         shard_history_equal(m->shards[i].history, entry->history);
+}
+
+bool shard_map_agrees(const struct shard_map *m, const struct shard_map *sender) {
+  if (!sender->is_confirmed || !hash128_eq(&m->deployment, &sender->deployment)) return false;
+  for (const struct shard_entry *theirs = sender->shards; theirs < sender->shards + sender->count; theirs++) {
+    const int i = shard_map_find(m, theirs->name);
+    if (i < 0 || shard_entry_replaces(theirs, &m->shards[i])) return false;
+  }
+  return is_member(sender, &m->shards[m->self]) && is_member(m, &sender->shards[sender->self]) &&
+         !sender->shards[sender->self].is_removed;
+}
+
 static int add_entry(struct shard_map *m, const char *name) {
   if (m->count == MAX_SHARDS) {
     (void)dw_fail(DW_INVALID, "a deployment can have %u shard names; use the name of a removed shard", MAX_SHARDS);
@@ -131,7 +147,7 @@ static const struct shard_map *map_from(const struct change *c, int shard) {
 
 static int require_all_maps(const struct change *c) {
   for (int i = 0; i < c->map->count; i++)
-    if (i != c->map->self && !c->map->shards[i].is_removed && !map_from(c, i))
+    if (shard_map_is_other(c->map, (unsigned)i) && !map_from(c, i))
       return dw_fail(DW_CONFLICT, "the shard %s has not answered, and it may have a newer generation of a slot",
                      c->map->shards[i].name);
   return DW_OK;
@@ -222,8 +238,7 @@ static void finish_leaving(struct shard_map *m) {
 
 static int leave(const struct change *c) {
   struct shard_map *m = c->map;
-  bool is_alone = shard_map_slots(m, SLOT_OWNED, NULL) == SLOT_COUNT;
-  for (unsigned i = 0; i < m->count; i++) is_alone &= i == m->self || m->shards[i].is_removed;
+  const bool is_alone = shard_map_slots(m, SLOT_OWNED, NULL) == SLOT_COUNT && !shard_map_has_others(m);
   if (!c->step->force && !own_entry(c)->is_removed && !m->is_leaving) {
     if (!is_alone)
       return dw_fail(DW_INVALID, "the shard %s can leave only if it is removed, or the only shard", name_of(m));
@@ -336,8 +351,8 @@ static int announce(const struct change *c) {
   return set_addresses(c);
 }
 
-/* Only claims can give two shards one generation: two at the same time, or one with an older release's FORCE. The name
- * then decides.
+/* Two shards can have one generation after a wrong `confirm --alone`, or after simultaneous claims without a plan. The
+ * name then decides.
  *
  * An unconfirmed shard notes only where to redirect clients. It may be a copy that an operator wants to read, or one of
  * a restored deployment whose originals still run. */

@@ -51,6 +51,10 @@ struct shard {
 
   atomic_bool is_replaced; /* `heard` replaces the map's own entry */
 
+  /* See start.h. They change only under `mu`. */
+  atomic_bool is_cleared, is_waiting;
+  atomic_bool has_answered[MAX_SHARDS];
+
   pthread_mutex_t mu; /* guards the next four */
   const struct shard_map *map;
   struct shard_entry heard; /* from shard_notice_map, or zero */
@@ -74,6 +78,10 @@ static inline struct shard *shard_of(const dw_engine *e) {
 }
 
 extern const struct key_guard shard_guard; /* guard.c */
+
+static inline bool shard_serves(dw_engine *e) {
+  return shard_is_confirmed(e) && !shard_of(e)->is_waiting;
+}
 
 /* Returns the freeze of this epoch, or NULL. Requires the log role. */
 static inline struct freeze *freeze_of(struct write_view *v) {

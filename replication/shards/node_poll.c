@@ -35,6 +35,12 @@ bool node_poll_has_finished(const struct node_poll *p) {
   return p->result->state != POLL_PENDING && p->awaits != AWAITS_MAP;
 }
 
+bool node_poll_is_answer(const struct node_poll *p, const struct poll_step *s) {
+  const struct poll_reply *r = &p->result->report;
+  if (s->needs == NEEDS_NO_ANSWER || (r->is_starting && s->needs != NEEDS_PRIMARY)) return false;
+  return s->needs == NEEDS_CLEARED_NODE || (r->is_primary && !r->lacks_followers);
+}
+
 static void note_failure(struct node_poll *p, struct poll_step *s, const char *why) {
   p->result->state = POLL_FAILED;
   snprintf(p->result->error, sizeof p->result->error, "%s", why);
@@ -99,8 +105,8 @@ static int take_report(struct node_poll *p, struct poll_step *s, const struct sc
   const bool has_new_entries =
       !p->has_fetched || (r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash);
   const bool has_new_slots = s->needs_slots && r.hashes.slots != p->fetched.slots;
-  if ((!has_new_entries && !has_new_slots) || s->fetch < (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP))
-    return DW_OK;
+  const bool may_fetch = s->fetch >= (r.is_primary ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP);
+  if (!(may_fetch && (has_new_entries || has_new_slots)) && !node_poll_is_answer(p, s)) return DW_OK;
   p->awaits = AWAITS_MAP;
   p->fetched = r.hashes;
   p->has_fetched = true;

@@ -30,7 +30,9 @@ struct poll_step {
   uint64_t round_ms; /* a node that was last asked before this time is asked again */
   enum { FETCH_NO_MAP, FETCH_PRIMARYS_MAP, FETCH_ANY_MAP } fetch;
   bool needs_slots; /* if not, a map is fetched only for its entries */
-  bool sends_map;   /* to a node that serves slots, which it must stop doing */
+  /* Whose answer this node needs to be cleared. It then fetches that node's map with each poll. */
+  enum { NEEDS_NO_ANSWER, NEEDS_CLEARED_NODE, NEEDS_CLEARED_PRIMARY, NEEDS_PRIMARY } needs;
+  bool sends_map; /* to a node that serves slots, which it must stop doing */
 
   bool has_news;      /* set if the result has been written */
   struct buf new_map; /* set if a map has arrived; the caller frees it */
@@ -39,7 +41,8 @@ struct poll_step {
 /* `has_events` says whether poll() has reported the descriptor. */
 void node_poll_step(struct node_poll *, struct poll_step *, bool has_events);
 struct pollfd node_poll_descriptor(const struct node_poll *); /* its fd is -1 if there is nothing to wait for */
-bool node_poll_has_finished(const struct node_poll *);        /* its first poll, with the map if it needs that */
-void node_poll_close(struct node_poll *);                     /* a later step connects again */
+bool node_poll_is_answer(const struct node_poll *, const struct poll_step *); /* by its last report */
+bool node_poll_has_finished(const struct node_poll *); /* its first poll, with the map if it needs that */
+void node_poll_close(struct node_poll *);              /* a later step connects again */
 
 #endif

@@ -7,6 +7,7 @@
 
 #include "engine/core/access.h"
 #include "engine/shard/shard.h"
+#include "engine/shard/start.h"
 #include "replication/shards/peers_state.h"
 #include "replication/util/node_services.h"
 #include "wal/base/service/clock.h"
@@ -19,7 +20,7 @@ struct shard_peers *shard_peers_of(const dw_engine *e) {
   return services ? services->shard_peers : NULL;
 }
 
-/* The cluster may have been replaced while this node was down. */
+/* A program expects to use the keys as soon as dw_open has returned. */
 static void await_first_polls(struct shard_peers *p) {
   const uint64_t until_ms = monotonic_ms() + FIRST_POLLS_MS;
   while (!atomic_load(&p->has_polled_all) && monotonic_ms() < until_ms) sleep_ms(1);
@@ -142,5 +143,6 @@ int shard_peers_report(dw_engine *e, struct poll_reply *out) {
   *out = p->stored;
   memcpy(out, &p->live, offsetof(struct poll_reply, deployment));
   pthread_mutex_unlock(&p->mu);
+  out->is_starting = !shard_is_cleared(e);
   return out->node_id && out->shard[0] ? DW_OK : DW_WOULD_BLOCK;
 }

@@ -7,7 +7,7 @@
 #include "replication/shards/poll_reply.h"
 
 /* The first registers the service, which has no thread until the cluster is a shard. On a shard, it blocks for up to 3
- * seconds, until it has polled the others. Errors: DW_NO_MEMORY. */
+ * seconds, until the node is cleared or has polled all nodes. Errors: DW_NO_MEMORY. */
 int shard_peers_create(dw_engine *);
 void shard_peers_check(dw_engine *); /* starts the threads if the cluster has become a shard */
 void shard_peers_stop(dw_engine *);

@@ -23,7 +23,7 @@ struct shard_peers {
   atomic_int wake_fd; /* an eventfd that ends the poller's wait, or -1 before the poller has started */
   atomic_bool stopping, poll_wanted;
   atomic_bool refetch;        /* the learner needs all maps again */
-  atomic_bool has_polled_all; /* each node of the other shards has answered or failed once */
+  atomic_bool has_polled_all; /* this node is not waiting, or each node has answered or failed once */
   atomic_uint_fast64_t changes;
   shard_digests_fn *_Atomic digests;
 

@@ -39,12 +39,12 @@ int poll_reply_format(const struct poll_reply *r, struct buf *out) {
   size_t n = (size_t)snprintf(
       text, sizeof text,
       "# Poll\nnode_id:%" PRIu64 "\nepoch:%" PRIu64 "\napplied_lsn:%" PRIu64 "\ncluster:%s\nis_primary:%d\n"
-      "is_connected:%d\nis_delayed:%d\naddress:%s\nprimary:%s\ndeployment:%s\nshard:%s\nentries_hash:%" PRIu64
-      "\nslots_hash:%" PRIu64 "\n"
+      "is_connected:%d\nis_delayed:%d\nlacks_followers:%d\nis_starting:%d\naddress:%s\nprimary:%s\ndeployment:%"
+      "s\nshard:%s\nentries_hash:%" PRIu64 "\nslots_hash:%" PRIu64 "\n"
       "served_slots:%" PRIu64 "\nis_confirmed:%d\nis_archived:%d\n",
-      r->node_id, r->epoch, r->applied_lsn, cluster, r->is_primary, r->is_connected, r->is_delayed, r->address,
-      r->primary, deployment, r->shard, r->hashes.entries, r->hashes.slots, r->served_slots, r->is_confirmed,
-      r->is_archived);
+      r->node_id, r->epoch, r->applied_lsn, cluster, r->is_primary, r->is_connected, r->is_delayed, r->lacks_followers,
+      r->is_starting, r->address, r->primary, deployment, r->shard, r->hashes.entries, r->hashes.slots, r->served_slots,
+      r->is_confirmed, r->is_archived);
   for (unsigned i = 0; i < SHARD_DIGESTS; i++)
     n += (size_t)snprintf(text + n, sizeof text - n, "%s:%" PRIu64 "\n", shard_digest_names[i], r->digests[i]);
   return buf_append(out, text, n);
@@ -75,6 +75,8 @@ bool poll_reply_parse(dw_bytes text, struct poll_reply *r) {
   r->is_primary = node_info_number(text, "is_primary");
   r->is_connected = node_info_number(text, "is_connected");
   r->is_delayed = node_info_number(text, "is_delayed");
+  r->lacks_followers = node_info_number(text, "lacks_followers");
+  r->is_starting = node_info_number(text, "is_starting");
   parse_address(text, "address", r->address);
   parse_address(text, "primary", r->primary);
   r->hashes = (struct map_hashes){node_info_number(text, "entries_hash"), node_info_number(text, "slots_hash")};

@@ -23,6 +23,8 @@ struct poll_reply {
   bool is_primary;   /* and not fenced */
   bool is_connected; /* it is the primary, or is connected to it */
   bool is_delayed;
+  bool lacks_followers;                                      /* it is a primary that cannot show that it still is one */
+  bool is_starting;                                          /* it is not cleared; see engine/shard/start.h */
   char address[DW_ADDRESS_BYTES], primary[DW_ADDRESS_BYTES]; /* Redis ports; empty if unknown */
 
   /* From its applied map. */

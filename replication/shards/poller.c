@@ -6,6 +6,7 @@
 #include "engine/core/access.h"
 #include "engine/role/known_nodes_run.h"
 #include "engine/shard/shard.h"
+#include "engine/shard/start.h"
 #include "replication/shards/node_poll.h"
 #include "replication/shards/peers_state.h"
 #include "wal/base/service/clock.h"
@@ -16,6 +17,7 @@
 #define ANNOUNCE_MS 1000u    /* for which new addresses must stay the same */
 #define STEADY_MS 4000u      /* for which a count of slots must stay the same, because the reports differ in age */
 #define SLOW_ROUND_MS 10000u /* between the polls of POLL_SLOWLY */
+#define QUIET_START_MS 3000u /* after which a node logs that it is waiting */
 /* Each wake-up looks at all nodes. A pause of a millisecond for this many nodes lets it handle many replies. */
 #define BATCH_NODES 16u
 
@@ -44,8 +46,8 @@ struct poller {
   size_t count;
   struct pollfd *fds; /* the eventfd, and then one for each node */
   size_t fds_n;
-  uint64_t now_ms, tick_ms, round_ms;
-  bool is_primary;
+  uint64_t start_ms, now_ms, tick_ms, round_ms;
+  bool is_primary, was_waiting;
   dw_status status;
   dw_membership membership;
   struct roster roster;
@@ -237,13 +239,16 @@ static uint32_t count_excess(struct poller *p, bool is_confirmed) {
   return once_steady(&p->excess, p->is_primary && served > SLOT_COUNT ? served - SLOT_COUNT : 0, p->now_ms);
 }
 
-static struct poll_reply live_report(const dw_status *s, const struct shard_view *own) {
+static struct poll_reply live_report(dw_engine *e, const dw_status *s, const struct shard_view *own) {
+  const uint32_t may_be_deposed =
+      DW_PROBLEM_LEASE_OVER | DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT | DW_PROBLEM_DEGRADED;
   struct poll_reply r = {.node_id = s->node_id,
                          .epoch = s->epoch,
                          .applied_lsn = s->applied_lsn,
                          .is_primary = s->role == DW_PRIMARY && !s->fenced,
                          .is_connected = own->is_reachable,
-                         .is_delayed = s->apply_delay_ms != 0};
+                         .is_delayed = s->apply_delay_ms != 0,
+                         .lacks_followers = s->role == DW_PRIMARY && dw_problems(e, NULL, 0) & may_be_deposed};
   memcpy(r.cluster_id.b, s->cluster_id, sizeof r.cluster_id.b);
   memcpy(r.primary, s->primary_client, sizeof r.primary);
   for (const dw_member *m = s->members; m < s->members + s->member_count; m++)
@@ -257,11 +262,12 @@ static void look_at_own_shard(struct poller *p) {
   if (dw_status_get(shared->e, &p->status)) return;
   peer_view_update_own(&own->state.view, &p->status, p->now_ms);
   publish(p, p->map->self);
-  const struct poll_reply live = live_report(&p->status, &own->state.view);
+  const struct poll_reply live = live_report(shared->e, &p->status, &own->state.view);
   if (live.is_primary && !p->is_primary) atomic_store(&shared->refetch, true);
   p->is_primary = live.is_primary;
   const bool is_confirmed = shard_is_confirmed(shared->e), announces = decide_addresses(p, own, is_confirmed);
   own->is_polled = (p->is_primary || !is_confirmed) && !peer_entry_matches(&own->entry, &p->status);
+  own->is_polled |= shard_is_waiting(shared->e);
   const bool replaced = !is_confirmed && is_replaced(p, own);
   const uint32_t unserved = count_unserved(p, is_confirmed), excess = count_excess(p, is_confirmed);
   pthread_mutex_lock(&shared->mu);
@@ -276,15 +282,19 @@ static void look_at_own_shard(struct poller *p) {
 
 /* ---- polling --------------------------------------------------------------------------------------- */
 
-static void take_map(struct poller *p, struct node_poll *poll, struct buf *map) {
+static void take_map(struct poller *p, struct node_poll *poll, struct poll_step *step) {
+  struct buf *map = &step->new_map;
   const bool is_valid = shard_map_decode(map->data, map->len, &p->fetched) == DW_OK; /* if not, the learner complains */
+  if (is_valid && node_poll_is_answer(poll, step))
+    shard_take_answer(step->e, &p->fetched, !poll->result->report.is_starting);
   if (!shard_peers_take_map(p->shared->e, is_valid ? &p->fetched : NULL, map)) poll->fetched = (struct map_hashes){0};
 }
 
 /* `fds` has the events of the shard's nodes, and gets their new descriptors. */
 static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool refetch) {
   struct watched_shard *w = &p->shards[index];
-  const bool is_own = index == p->map->self, is_missed = !w->state.view.is_reachable && !w->entry.is_removed;
+  const bool is_own = index == p->map->self, waits = shard_is_waiting(p->shared->e) && !w->entry.is_removed;
+  const bool is_missed = waits || (!w->state.view.is_reachable && !w->entry.is_removed);
   struct poll_step step = {.e = p->shared->e,
                            .map = p->map,
                            .entry = &w->entry,
@@ -295,6 +305,9 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
   if (w->polls_as == POLL_SLOWLY) step.round_ms = p->now_ms - p->now_ms % SLOW_ROUND_MS;
   step.sends_map = p->is_primary && peer_is_removed_by_force(&w->entry) && shard_is_confirmed(step.e);
   if (!is_own) step.fetch = w->state.view.is_reachable ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP;
+  if (waits && is_own) step.needs = NEEDS_CLEARED_NODE;
+  if (waits && !is_own)
+    step.needs = shard_has_answered(step.e, (unsigned)index) ? NEEDS_CLEARED_PRIMARY : NEEDS_PRIMARY;
   for (size_t i = 0; i < w->count; i++) {
     struct node_poll *poll = &w->polls[i];
     if (refetch) poll->fetched = (struct map_hashes){0};
@@ -304,17 +317,33 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
       node_poll_close(poll);
       poll->result->state = POLL_PENDING;
     }
-    if (step.new_map.data) take_map(p, poll, &step.new_map);
+    if (step.new_map.data) take_map(p, poll, &step);
     fds[i] = node_poll_descriptor(poll);
   }
   if (step.has_news && !is_own) update_view(p, index);
 }
 
 static bool has_polled_all(const struct poller *p) {
-  for (size_t i = 0; i < p->count; i++)
-    for (size_t k = 0; i != p->map->self && !p->shards[i].entry.is_removed && k < p->shards[i].count; k++)
+  for (size_t i = 0; shard_is_waiting(p->shared->e) && i < p->count; i++)
+    for (size_t k = 0; !p->shards[i].entry.is_removed && k < p->shards[i].count; k++)
       if (!node_poll_has_finished(&p->shards[i].polls[k])) return false;
   return true;
+}
+
+/* A follower that is not streaming may have an old map, which lacks shards. */
+static void finish_start(struct poller *p) {
+  dw_engine *e = p->shared->e;
+  if (!shard_is_cleared(e) && (p->is_primary || p->status.primary_state == DW_PEER_STREAMING)) shard_count_answers(e);
+  if (!atomic_load(&p->shared->has_polled_all) && has_polled_all(p)) atomic_store(&p->shared->has_polled_all, true);
+}
+
+static void log_waiting(struct poller *p) {
+  dw_engine *e = p->shared->e;
+  const bool waits = shard_is_waiting(e) && p->now_ms - p->start_ms >= QUIET_START_MS;
+  if (waits && !p->was_waiting)
+    engine_log(e, DW_LOG_WARN, "this node serves no slot until the other shards answer; see `dabbawal shard status`");
+  if (!waits && p->was_waiting && shard_is_confirmed(e)) engine_log(e, DW_LOG_INFO, "this node now serves its slots");
+  p->was_waiting = waits;
 }
 
 /* Returns the milliseconds until the next tick. */
@@ -333,7 +362,8 @@ static uint64_t pump(struct poller *p) {
   }
   const bool refetch = atomic_exchange(&shared->refetch, false);
   for (size_t i = 0, at = 1; i < p->count; at += p->shards[i++].count) poll_shard(p, i, p->fds + at, refetch);
-  if (!atomic_load(&shared->has_polled_all) && has_polled_all(p)) atomic_store(&shared->has_polled_all, true);
+  finish_start(p);
+  log_waiting(p);
   return atomic_load(&shared->poll_wanted) ? EXTRA_ROUND_MS : p->tick_ms + TICK_MS - p->now_ms;
 }
 
@@ -351,6 +381,7 @@ void shard_poller_run(void *peers) {
   if (p && map && wake_fd >= 0) {
     p->shared = shared;
     p->map = map;
+    p->start_ms = monotonic_ms();
     p->map_changes = UINT64_MAX;
     while (!atomic_load(&shared->stopping)) {
       const uint64_t wait_ms = pump(p);

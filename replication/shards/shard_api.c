@@ -5,6 +5,7 @@
 #include "dabbawal_shards.h"
 #include "engine/core/access.h"
 #include "engine/shard/shard.h"
+#include "engine/shard/start.h"
 #include "replication/shards/mover.h"
 #include "replication/shards/peers_state.h"
 #include "replication/util/text.h"
@@ -151,6 +152,7 @@ static void describe_own_shard(dw_engine *e, const struct shard_map *map, void *
   memcpy(out->name, map->shards[map->self].name, sizeof out->name);
   hash128_hex(&map->deployment, out->deployment);
   out->confirmed = shard_is_confirmed(e);
+  out->waiting = shard_is_waiting(e);
   out->removed = map->shards[map->self].is_removed;
   for (const struct shard_entry *entry = map->shards; entry < map->shards + map->count; entry++) {
     if (entry->is_removed) continue;
@@ -159,7 +161,7 @@ static void describe_own_shard(dw_engine *e, const struct shard_map *map, void *
     out->reachable_shards += view.is_reachable;
   }
   for (const struct slot *s = map->slots; s < map->slots + SLOT_COUNT; s++) {
-    out->served_slots += s->state == SLOT_OWNED && out->confirmed;
+    out->served_slots += s->state == SLOT_OWNED && out->confirmed && !out->waiting;
     out->importing_slots += s->state == SLOT_IMPORTING;
     out->retained_slots += s->state == SLOT_RETAINED;
     out->garbage_slots += s->state == SLOT_GARBAGE;

@@ -55,6 +55,7 @@ int dw_fail_errno(int err, const char *fmt, ...) {
     if (err == none_left[i]) rc = DW_NO_MEMORY;
   dw_fail(rc, "%s: %s", text, why);
   if (err == EMFILE || err == ENFILE) message.reason = REASON_NO_DESCRIPTORS;
+  if (err == ECONNREFUSED) message.reason = REASON_CONNECTION_REFUSED;
   if (err == EACCES) message.reason = REASON_PERMISSION_DENIED;
   return rc;
 }

@@ -62,6 +62,7 @@ enum error_reason {
   REASON_NEEDS_DESTINATION, /* the request must say where the data will go */
   REASON_ID_TIME,           /* DW_STALE, because of the time in a token or id, so a retry with that id cannot help */
   REASON_NEEDS_ALL_NODES,   /* DW_UNSUPPORTED, until every node has reported that it supports a feature */
+  REASON_CONNECTION_REFUSED, /* the host has answered that nothing listens on the port */
 };
 
 /* Sets this thread's message (cut at 511 bytes) and returns `rc`, so that `return dw_fail(...)` reads well. */

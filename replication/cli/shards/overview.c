@@ -59,8 +59,8 @@ static void slots_of(const struct deployment *d, const struct deployed_shard *s,
     if (d->server[slot] == DEPLOYMENT_NOBODY && shard_last_owner(d, slot) == s) slot_set_add(slots, slot);
 }
 
-static bool add_reported(cJSON *o, const struct deployed_shard *s) {
-  cJSON *status = shard_read_status(s), *move = cJSON_DetachItemFromObject(status, "move");
+static bool add_reported(cJSON *o, cJSON *status) {
+  cJSON *move = cJSON_DetachItemFromObject(status, "move");
   cJSON *unreached = cJSON_AddArrayToObject(o, "cannot_reach");
   const cJSON *view;
   bool ok = unreached && (move ? cJSON_AddItemToObject(o, "move", move) : json_null(o, "move"));
@@ -72,7 +72,6 @@ static bool add_reported(cJSON *o, const struct deployed_shard *s) {
     cJSON *one = json_append_object(unreached);
     ok = ok && json_text(one, "name", field_text(view, "name")) && json_text(one, "error", field_text(view, "error"));
   }
-  cJSON_Delete(status);
   return ok;
 }
 
@@ -92,15 +91,22 @@ static bool add_shard(cJSON *list, const struct deployment *d, const struct depl
   cJSON *o = json_append_object(list);
   slots_of(d, s, &slots);
   if (s->map) slots_planned(s->map, &planned);
-  const char *state = !s->map ? "unreachable" : s->is_confirmed ? "serving" : "unconfirmed";
-  return json_text(o, "name", s->entry.name) && json_text(o, "state", state) &&
-         json_text(o, "error", s->map ? NULL : s->error.text) && json_text(o, "primary", s->map ? s->primary : NULL) &&
-         cJSON_AddStringToObject(o, "addresses", s->entry.addresses) &&
-         json_u64(o, "slot_count", slot_set_count(&slots)) && add_slots(o, "slots", &slots) &&
-         add_slots(o, "planned_slots", &planned) && add_slots_in_state(o, "retained_slots", s->map, SLOT_RETAINED) &&
-         add_slots_in_state(o, "garbage_slots", s->map, SLOT_GARBAGE) &&
-         cJSON_AddNumberToObject(o, "rate", s->map ? (double)s->map->rate : 0) && add_reported(o, s) &&
-         add_ordinary_node(o, s);
+  cJSON *status = shard_read_status(s);
+  const char *state = !s->map                         ? "unreachable"
+                      : !s->is_confirmed              ? "unconfirmed"
+                      : field_true(status, "waiting") ? "waiting"
+                                                      : "serving";
+  const bool ok =
+      json_text(o, "name", s->entry.name) && json_text(o, "state", state) &&
+      json_text(o, "error", s->map ? NULL : s->error.text) && json_text(o, "primary", s->map ? s->primary : NULL) &&
+      cJSON_AddStringToObject(o, "addresses", s->entry.addresses) &&
+      json_u64(o, "slot_count", slot_set_count(&slots)) && add_slots(o, "slots", &slots) &&
+      add_slots(o, "planned_slots", &planned) && add_slots_in_state(o, "retained_slots", s->map, SLOT_RETAINED) &&
+      add_slots_in_state(o, "garbage_slots", s->map, SLOT_GARBAGE) &&
+      cJSON_AddNumberToObject(o, "rate", s->map ? (double)s->map->rate : 0) && add_reported(o, status) &&
+      add_ordinary_node(o, s);
+  cJSON_Delete(status);
+  return ok;
 }
 
 static bool add_all(cJSON *o, const struct deployment *d) {
@@ -138,6 +144,10 @@ static void print_shard(const cJSON *all, const cJSON *s) {
   if (field_is(s, "state", "unconfirmed"))
     printf("  it was restored, copied, promoted by force or replaced; see dabbawal shard confirm %s --dry-run\n",
            field_text(s, "primary"));
+  if (field_is(s, "state", "waiting"))
+    printf("  it has restarted, and serves no keys until the other shards have answered\n"
+           "  start them with their followers, or see dabbawal shard serve %s --dry-run\n",
+           field_text(s, "primary"));
   if (field_number(s, "excess_slots") > 0)
     printf("  CRITICAL: it sees that two shards serve at least %.0f of the slots; see dabbawal doctor %s\n",
            field_number(s, "excess_slots"), field_text(s, "primary"));
@@ -149,7 +159,8 @@ static void print_shard(const cJSON *all, const cJSON *s) {
     printf("  keeping the keys of %s until their owner has archived them\n", describe_field(s, "retained_slots").text);
   if (*field_text(s, "garbage_slots")) printf("  deleting the keys of %s\n", describe_field(s, "garbage_slots").text);
   cJSON_ArrayForEach(other, field_list(s, "cannot_reach")) {
-    if (field_is(field_find(all, "shards", "name", field_text(other, "name")), "state", "serving"))
+    const cJSON *seen = field_find(all, "shards", "name", field_text(other, "name"));
+    if (field_is(seen, "state", "serving") || field_is(seen, "state", "waiting"))
       printf("  it cannot reach shard %s: %s\n", field_text(other, "name"), field_text(other, "error"));
   }
 }

@@ -11,9 +11,12 @@
 
 /* ---- the nodes of the cluster that loses a shard's name ---------------------------------------------- */
 
-/* Both are lists of addresses. A silent one accepts connections, as a frozen process does, which may go on later. */
+/* These are lists of addresses. */
 struct old_nodes {
-  char running[DW_LINK_REMOTES_BYTES], silent[DW_LINK_REMOTES_BYTES];
+  char running[DW_LINK_REMOTES_BYTES];
+  char silent[DW_LINK_REMOTES_BYTES];  /* they accept connections, as a frozen process does, which may go on later */
+  char unknown[DW_LINK_REMOTES_BYTES]; /* the host may be dead or only cut off, or the login has failed */
+  struct dw_message why_unknown;
 };
 
 static bool is_node_of(const struct shard_map *map, const struct deployed_shard *s) {
@@ -31,17 +34,17 @@ static struct old_nodes find_old_nodes(const struct deployed_shard *s) {
   for (const char *rest = s->entry.addresses; address_next(&rest, one);) {
     struct shard_map *map;
     if (remote_list_has(own, one)) continue;
-    if (cluster_read_map(one, &map) == DW_TIMEOUT) remote_list_add(old.silent, one);
+    const int rc = cluster_read_map(one, &map);
+    if (rc == DW_TIMEOUT) {
+      remote_list_add(old.silent, one);
+    } else if (rc && dw_error_reason() != REASON_CONNECTION_REFUSED) {
+      old.why_unknown = dw_error_keep();
+      remote_list_add(old.unknown, one);
+    }
     if (is_node_of(map, s)) remote_list_add(old.running, one);
     free(map);
   }
   return old;
-}
-
-static void print_precondition(const struct deployed_shard *s) {
-  printf("Keep the old nodes of shard %s stopped, or wipe their data directories. One that starts may accept writes, "
-         "which are then lost.\n",
-         s->entry.name);
 }
 
 /* ---- confirm ----------------------------------------------------------------------------------------- */
@@ -72,6 +75,11 @@ static int check_stopped(const struct cli_call *c, const struct deployed_shard *
                     "shard %s still runs at %s; nothing was changed. To replace it, stop it or give "
                     "--replace-running. To read %s as a separate copy, run dabbawal shard leave %s --force",
                     s->entry.name, primary, s->primary, s->primary);
+  if (!old.running[0] && !old.silent[0] && old.unknown[0] && !shard_flag.force)
+    return cli_fail(c->name, EXIT_RUNTIME,
+                    "the old nodes of shard %s at %s cannot be checked (%s); nothing was changed. If they are only cut "
+                    "off, they still accept writes. Make sure that they are stopped, and give --force",
+                    s->entry.name, old.unknown, old.why_unknown.text);
   if (!old.running[0] && !old.silent[0]) return EXIT_OK;
   return cli_fail(c->name, EXIT_RUNTIME,
                   "a node of shard %s %s at %s, and may have later writes; nothing was changed. To keep them, %s. To "
@@ -118,15 +126,18 @@ static int replace(const struct cli_call *c, struct deployment *d, struct deploy
   char addresses[DW_LINK_REMOTES_BYTES], primary[ADDRESS_BYTES];
   int code = cli_result(c, shard_read_addresses(s->primary, addresses));
   if (code) return code;
-  const struct old_nodes old = shard_flag.replace_running ? find_old_nodes(s) : (struct old_nodes){0};
-  const bool is_running = find_old_primary(s, &old, primary);
+  struct old_nodes old = shard_flag.replace_running ? find_old_nodes(s) : (struct old_nodes){0};
+  bool is_running = find_old_primary(s, &old, primary);
   printf("The cluster at %s takes the place of shard %s.\n", addresses, s->entry.name);
   if (old.running[0]) printf("These old nodes still run, so stop them: %s\n", old.running);
   if (old.silent[0]) printf("These old nodes accept connections but do not answer, so kill them: %s\n", old.silent);
-  print_precondition(s);
   if (!shard_flag.dry_run) code = cli_result(c, shard_send_with_maps(d, s, WORDS("REPLACE", addresses)));
   if (code) return code;
   if (!shard_flag.dry_run) code = shard_tell_others(c, d, s);
+  if (!is_running && !shard_flag.dry_run) { /* an old node may have started before the others had the new entry */
+    old = find_old_nodes(s);
+    is_running = find_old_primary(s, &old, primary);
+  }
   if (is_running) stop_old_primary(c, s, primary);
   return code;
 }
@@ -217,6 +228,32 @@ int shard_confirm(struct cli_call *c) {
   }
   deployment_free(d);
   return code == EXIT_OK && shard_flag.dry_run ? shard_end_dry_run() : code;
+}
+
+/* ---- serve ------------------------------------------------------------------------------------------- */
+
+/* The followers would hear it from their primary, but only if the shards' login works. */
+int shard_serve(struct cli_call *c, struct deployment **deployment) {
+  struct deployment *d = *deployment;
+  struct deployed_shard *s;
+  char addresses[DW_LINK_REMOTES_BYTES], one[ADDRESS_BYTES];
+  if (shard_find_working(c, d, d->shards[d->named].entry.name, &s)) return EXIT_RUNTIME;
+  cJSON *status = shard_read_status(s);
+  const bool is_serving = field_false(status, "waiting");
+  cJSON_Delete(status);
+  if (!is_serving && !shard_flag.force && deployment_check_confirmed(d))
+    return cli_fail(c->name, EXIT_RUNTIME,
+                    "%s. So the command cannot tell whether shard %s was replaced or removed while it was down. If you "
+                    "are sure that it was not, give --force",
+                    dw_last_error(), s->entry.name);
+  puts(is_serving ? "The shard's primary is not waiting." : "The shard stops waiting for the other shards.");
+  if (shard_flag.dry_run) return shard_end_dry_run();
+  int rc = shard_send(s->primary, WORDS("SERVE"), NULL, 0);
+  if (rc == DW_OK) rc = shard_read_addresses(s->primary, addresses);
+  for (const char *rest = addresses; rc == DW_OK && address_next(&rest, one);)
+    if (strcmp(one, s->primary) != 0 && shard_send(one, WORDS("SERVE"), NULL, 0))
+      cli_wrong(c->name, "warning: %s", dw_last_error());
+  return cli_result(c, rc);
 }
 
 /* ---- claim ------------------------------------------------------------------------------------------- */
@@ -378,6 +415,8 @@ static int check_gone(const struct cli_call *c, const struct deployment *d, cons
                       s->entry.name, lost->entry.name);
     cJSON_Delete(status);
   }
+  if (code == EXIT_OK && old.unknown[0])
+    printf("The nodes at %s cannot be checked. Make sure that they are stopped, and not only cut off.\n", old.unknown);
   return code;
 }
 
@@ -393,7 +432,6 @@ int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_s
     printf("Remove shard %s, and give up the keys of its %s.\n", lost->entry.name, slots_describe(&slots).text);
   else
     printf("Remove shard %s, which has no slots.\n", lost->entry.name);
-  print_precondition(lost);
   int code = EXIT_OK;
   for (const struct deployed_shard *s = d->shards; !shard_flag.dry_run && s < d->shards + d->count; s++)
     if (s->map && (send_removed_entry(s, lost) || cancel_moves_of(s, &slots)))

@@ -20,6 +20,7 @@ int shard_rebalance(struct cli_call *, struct deployment **);
 int shard_cancel(struct cli_call *, struct deployment **);
 int shard_remove(struct cli_call *, struct deployment **);
 int shard_confirm(struct cli_call *); /* recovery.c */
+int shard_serve(struct cli_call *, struct deployment **);
 int shard_claim(struct cli_call *, struct deployment **);
 int shard_drop(struct cli_call *, struct deployment *, const struct deployed_shard *); /* remove --force */
 int shard_status(struct cli_call *, struct deployment **);                             /* overview.c */

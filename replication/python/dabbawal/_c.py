@@ -847,7 +847,8 @@ dw_shard_status = Struct(
     copied_bytes=U64,
     deleted_keys=U64,
     last_hold_us=U64,
-    reserved=Array(U64, 8),
+    waiting=INT,
+    reserved=Array(U64, 7),
 )
 dw_remote_options = Struct(
     dict,

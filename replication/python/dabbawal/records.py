@@ -669,6 +669,7 @@ class ShardStatus:
     copied_bytes: int
     deleted_keys: int
     last_hold_us: int
+    waiting: int
 
 
 @dataclass(frozen=True)

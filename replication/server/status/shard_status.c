@@ -13,6 +13,9 @@ const struct field_spec shard_fields[] = {
     /* @status sharding.confirmed (boolean): False while this shard waits for `dabbawal shard confirm`. */
     {FIELD(dw_shard_status, confirmed), METRIC_GAUGE, "shard_confirmed",
      "1 if this shard may serve its slots. It is 0 after a restore, a start from a copy or a forced promotion."},
+    /* @status sharding.waiting (boolean): True if this node has restarted, and is waiting for the other shards. */
+    {FIELD(dw_shard_status, waiting), METRIC_GAUGE, "shard_waiting",
+     "1 if this node has restarted, and is waiting for the other shards."},
     /* @status sharding.replaced (boolean): True if this shard is unconfirmed, and another cluster runs under its name.
      */
     {FIELD(dw_shard_status, replaced)},

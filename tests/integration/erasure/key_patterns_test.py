@@ -24,7 +24,7 @@ REFUSED = [
     "function load x", "function delete x", "function flush", "function restore x",
     "dw.migration begin a b", "dw.migration end a b", "dw.replay a b",
     "dw.shard init a :", "dw.shard join a : x", "dw.shard login", "dw.shard plan 1", "dw.shard cancel 1", "dw.shard remove", "dw.shard leave",
-    "dw.shard replace :", "dw.shard learn x", "dw.shard confirm", "dw.shard claim 1", "dw.shard notice x",
+    "dw.shard replace :", "dw.shard learn x", "dw.shard confirm", "dw.shard claim 1", "dw.shard notice x", "dw.shard serve",
     "dw.slots open 1 x x x", "dw.slots read 1 1", "dw.slots freeze", "dw.slots release x", "dw.slots settle a",
     "flushall", "flushdb", "dbsize", "dw.checksum", "monitor",
 ]

@@ -74,7 +74,7 @@ UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does th
 # These commands write nothing to the log for which they wait. Every other DW and ACL command needs a sample above.
 NO_COMMIT = re.compile(r"""dw\.(lsn|routed|group|read|readpoint|mode|bulk|status|checksum|booked|wait|token|prepared|promote|follow|forget|rejoin|diverged
     |anchors|backup|declarecopy|hold|compliance|digest|erased|erasuremark|shares|relay|served|config\|.*|drill\|.*)|acl\|(whoami|users|getuser|dryrun|cat|log)
-    |.*\|(list|show|state|status|reads|check|open|read|close|consumers|pull|map|poll|notice|help)""", re.VERBOSE)
+    |.*\|(list|show|state|status|reads|check|open|read|close|consumers|pull|map|poll|notice|serve|help)""", re.VERBOSE)
 
 
 def samples(text):

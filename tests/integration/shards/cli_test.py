@@ -16,7 +16,6 @@ from scenes import has_lua, play, says
 from shard_cluster import PASSWORD, Shard, Shards
 
 LOW, HIGH = "{b}", "{a}"  # hash tags of the slots 3300 and 15495
-KEEP_STOPPED = "stopped, or wipe their data directories"
 
 
 def shard(*words, **options):
@@ -165,7 +164,7 @@ def a_restored_shard_replaces_the_running_one(processes):
     says(shard("confirm", new, "--replace-running", code=1), "--alone")
     says(shard("confirm", new, b, "--replace-running", "--dry-run"), "would stop")
     assert a.call("GET", LOW) == "old"
-    says(shard("confirm", new, b, "--replace-running"), f"{a.addresses} was still running", "serves 8192 slots (0-8191)", KEEP_STOPPED)
+    says(shard("confirm", new, b, "--replace-running"), f"{a.addresses} was still running", "serves 8192 slots (0-8191)")
     assert new.call("GET", LOW) == "old" and new.ask("GET", HIGH).startswith("MOVED") and b.call("GET", HIGH) == "new"
     assert a.ask("SET", LOW, "lost") != "OK"
     assert by_name(b, "primary") == {"a": new.addresses, "b": b.addresses}
@@ -196,17 +195,27 @@ def a_frozen_node_counts_as_running(processes):
             says(said, f"accepts connections but does not answer at {b.addresses}")
 
 
-def a_host_that_drops_connections_counts_as_stopped(processes):
+def a_host_that_drops_connections_needs_force(processes):
     """The kernel drops new connections while a listener's queue is full."""
-    shards = Shards(processes)
-    a, b = shards.start("a", "b")
+    shards = Shards(processes, archive=True)
+    a, b, c = shards.start("a", "b", "c")
+    b.primary.await_archived()
+    new = restore(shards, b, "new")
+    for frozen in a, c, new:
+        frozen.primary.freeze()  # its poll must not take the only place in the queue
     address = HOST, b.primary.kill().resp
-    a.primary.freeze()  # its poll must not take the only place in the queue
     with socket.create_server(address, backlog=0), socket.create_connection(address, PATIENCE_S):
-        a.primary.thaw()
-        await_missed(b, a)
-        shard("remove", a, "b", "--force")
-    assert status(a)["removed"] == ["b"]
+        for frozen in a, c, new:
+            frozen.primary.thaw()
+        await_missed(b, a, c)
+        with concurrent.futures.ThreadPoolExecutor() as pool:  # each command waits for the host
+            refusal = pool.submit(shard, "confirm", new, code=1)
+            removal = pool.submit(shard, "remove", a, "b", "--force", "--dry-run")
+            says(shard("confirm", new, "--force", "--dry-run"), "takes the place of shard b")
+            says(refusal.result(), f"at {b.addresses} cannot be checked", "give --force")
+            says(removal.result(), f"at {b.addresses} cannot be checked", "Remove shard b")
+    says(new.ask("GET", LOW), "MOVED")
+    assert not new.status()["confirmed"]
 
 
 def a_shard_is_restored_to_a_time_before_the_others(processes):
@@ -375,7 +384,7 @@ def a_lost_shard_is_removed_by_force(processes):
     await_missed(b, a, c)
     says(shard("remove", a, "b", "--force", "--dry-run"), "8192 slots (8192-16383)")
     assert not status(a)["removed"]
-    says(shard("remove", a, "b", "--force"), KEEP_STOPPED)
+    shard("remove", a, "b", "--force")
     says(a.ask("GET", HIGH), "CLUSTERDOWN", "has been removed")
     assert status(c)["removed"] == ["b"] and status(c)["slots_without_owner"] == "8192-16383"
     says(shard("claim", a, "c", "9000", code=1), "shard a has kept the keys")
@@ -450,4 +459,4 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
      a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
-     a_host_that_drops_connections_counts_as_stopped)
+     a_host_that_drops_connections_needs_force)

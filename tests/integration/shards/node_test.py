@@ -24,7 +24,7 @@ def bad_input_is_refused_and_changes_are_audited(processes):
     for words, error in (("INIT a/b 127.0.0.1:1", "name"), ("INIT a 127.0.0.1", "port"), ("INIT a 127.0.0.1:1 USER", "syntax"),
                          ("INIT a 127.0.0.1:1 RATE 1", "syntax"), ("INIT a 127.0.0.1:1 CREDENTIALS ../x", "credentials"),
                          ("JOIN a 127.0.0.1:1 nonsense", "shard map"), ("PLAN 16384", "slot"), ("PLAN 1 RATE -1", "RATE"),
-                         ("PLAN 1", "not a shard"), ("LEAVE NOW", "syntax"), ("NOTICE x", "shard map"),
+                         ("PLAN 1", "not a shard"), ("LEAVE NOW", "syntax"), ("NOTICE x", "shard map"), ("SERVE", "not a shard"),
                          (f"LEARN{' x' * 129}", "at most 128")):
         says(a.ask("DW.SHARD", *words.split()), "ERR", error)
     shards.enroll(a)
@@ -32,7 +32,7 @@ def bad_input_is_refused_and_changes_are_audited(processes):
     with a.primary.connect(login=("app", PASSWORD)) as app:
         assert app.send(("DW.SHARD", "MAP")).reply(binary=True) == a.map()
         says(eventually("a reply to a poll", lambda: app.ask("DW.SHARD", "POLL"), lambda text: "LOADING" not in text), "shard:a\n", "users:0\n")
-        for words in "STATUS", "PLAN 1", "LEAVE FORCE":
+        for words in "STATUS", "PLAN 1", "SERVE", "LEAVE FORCE":
             says(app.ask("DW.SHARD", *words.split()), "NOPERM")
     add_user(a.primary, "writer", "+@all", "-@link", "~*")
     add_user(a.primary, "puller", "-@all", "+@link", "+@read", "~*")

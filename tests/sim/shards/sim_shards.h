@@ -89,7 +89,7 @@ struct shard_world {
   struct job *jobs, *running;
   struct primary *primaries;
   struct version *versions;
-  struct shard_map *logged_map;
+  struct shard_map *logged_map, *polled_map;
 
   bool has_restores, is_set_up, clients_stop, is_over;
   unsigned strike_ppm, flush_ppm, batch_bytes, element_bytes, restores;
@@ -134,6 +134,9 @@ dw_token client_token(unsigned group, unsigned number, bool is_reservation);
 int64_t reservation_amount(unsigned number);
 void run_client(void *world);
 int write_string(struct primary *, unsigned group);
+
+/* sim_shards_start.c */
+void starts_step(struct sim_shard *);
 
 /* sim_shards_operator.c */
 void run_operator(void *world);

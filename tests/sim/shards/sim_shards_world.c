@@ -51,6 +51,7 @@ static void copy_or_restore(struct sim_shard *s) {
   const struct bank_node *n = rng_percent(r, 40) ? b->primary : b->follower;
   if (b->copy.disk) {
     if (s->primary->e) bank_crash(b, false);
+    bank_keep_former(b);
     bank_roll_back(b, (enum bank_return)rng_below(r, BANK_RETURNS));
     primary_begin(s);
     shard_model_new_primary(s, true);
@@ -65,8 +66,11 @@ static void copy_or_restore(struct sim_shard *s) {
 static void inject_faults(struct shard_world *w, unsigned fault_ppm) {
   struct bank_world *base = &w->base;
   if (rng_ppm(&base->r_fault, fault_ppm)) plan_fault(&w->shards[rng_below(&base->r_fault, SHARDS)]);
-  if (w->has_restores && rng_ppm(&base->r_disaster, 4000))
-    copy_or_restore(&w->shards[rng_below(&base->r_disaster, SHARDS)]);
+  if (w->has_restores && rng_ppm(&base->r_disaster, 4000)) {
+    const uint64_t first = rng_below(&base->r_disaster, SHARDS);
+    copy_or_restore(&w->shards[first]);
+    if (rng_percent(&base->r_disaster, 30)) copy_or_restore(&w->shards[(first + 1) % SHARDS]);
+  }
   EACH_SHARD(s, w) {
     if (s->crash_at && s->crash_at <= base->now) s->crash_at = 0, crash(s);
     if (s->fail_over_at && s->fail_over_at <= base->now) s->fail_over_at = 0, fail_over(s);
@@ -85,6 +89,7 @@ static void step(struct shard_world *w) {
       shard_model_new_primary(s, false);
     }
     bank_step(s->bank);
+    starts_step(s);
     shard_model_read_log(s);
   }
   if (!w->is_set_up) return;
@@ -149,6 +154,7 @@ static void create(struct shard_world *w) {
   w->batch_bytes = (unsigned)PICK(r, 2000, 8000, 256u << 10);
   w->element_bytes = (unsigned)PICK(r, 8, 100, 300);
   w->logged_map = shard_map_create();
+  w->polled_map = shard_map_create();
   /* If a power cut left a store ahead of its log, the follower would need a checkpoint, which these worlds lack. */
   w->base.memtable_bytes = 64u << 20;
   w->base.before_close = primary_end;
@@ -174,6 +180,7 @@ static void destroy(struct shard_world *w) {
   for (struct primary *p; (p = w->primaries); free(p)) w->primaries = p->allocated_before;
   for (struct version *v; (v = w->versions); free(v)) w->versions = v->allocated_before;
   free(w->logged_map);
+  free(w->polled_map);
   free(w);
 }
 

@@ -31,7 +31,8 @@ struct bank {
   dw_mode mode;
   int64_t clock_offset_ns, clock_error_ns; /* the error begins at a gap, and is corrected later */
   struct bank_node nodes[3], *primary, *follower, *deposed;
-  struct bank_node copy; /* of a node's disk, if `disk` is not NULL; it does not run */
+  struct bank_node copy;   /* of a node's disk, if `disk` is not NULL; it does not run */
+  struct bank_node former; /* the primary from before a roll-back, if `disk` is not NULL */
   bool copy_is_primary;
   uint64_t copied_at, clock_wrong_until;
   uint64_t gap_epoch, latest_gap_ms; /* the epoch of its latest gap, and the highest time of any gap */
@@ -103,6 +104,8 @@ void bank_copy(struct bank *, const struct bank_node *);
 /* How the copy of a follower becomes the primary. The copy of a primary just opens. */
 enum bank_return { RETURN_OPENED, RETURN_FORCED, RETURN_DECLARED, BANK_RETURNS };
 void bank_roll_back(struct bank *, enum bank_return); /* loses all nodes, and continues with the copy */
+void bank_keep_former(struct bank *);                 /* keeps the disk of the primary, which must be down */
+void bank_start_former(struct bank *);
 
 /* sim_two_phase_disasters.c */
 void disaster_begin(struct bank_world *);

@@ -213,6 +213,7 @@ void bank_create(struct bank *b) {
 void bank_destroy(struct bank *b) {
   for (size_t i = 0; i < 3; i++) discard(&b->nodes[i]);
   discard(&b->copy);
+  discard(&b->former);
 }
 
 void bank_crash(struct bank *b, bool power_cut) {
@@ -262,4 +263,14 @@ void bank_roll_back(struct bank *b, enum bank_return how) {
     BANK_MUST(b, engine_promote(n->e, promise_next_term(b)));
   }
   add_follower(b);
+}
+
+void bank_keep_former(struct bank *b) {
+  b->former.bank = b;
+  copy_node(&b->former, b->primary);
+}
+
+void bank_start_former(struct bank *b) {
+  bank_trace(b, "the primary from before the roll-back starts");
+  open_engine(&b->former, DW_PRIMARY, DW_GAP_NONE);
 }

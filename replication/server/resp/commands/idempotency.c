@@ -38,7 +38,7 @@ static int parse_id_and_key(struct admin_call *call) {
   if (call->cmd.argc > 2 || !shard_in_use(call->e)) return DW_OK;
   const struct shard_map *map = topology_map(call->c->l);
   if (!map) return DW_NO_MEMORY;
-  if (!topology_has_other_shards(map) && !map->shards[map->self].is_removed) return DW_OK;
+  if (!shard_map_has_others(map) && !map->shards[map->self].is_removed) return DW_OK;
   return dw_fail(DW_INVALID, "nothing was done: with several shards, a key of the write or the reservation must follow "
                              "the token");
 }

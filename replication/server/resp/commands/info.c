@@ -357,8 +357,8 @@ static void info_shards(struct conn *c, struct buf *b, const dw_status *s) {
   add(b, "# Shards\r\n");
   if (count) {
     const dw_shard_status *own = &all->own;
-    add(b, "dw_shard:%s\r\ndw_shard_confirmed:%d\r\ndw_shards:%u\r\ndw_shards_reachable:%u\r\n", own->name,
-        own->confirmed, own->shards, own->reachable_shards);
+    add(b, "dw_shard:%s\r\ndw_shard_confirmed:%d\r\ndw_shard_waiting:%d\r\ndw_shards:%u\r\ndw_shards_reachable:%u\r\n",
+        own->name, own->confirmed, own->waiting, own->shards, own->reachable_shards);
     add(b, "dw_slots:served=%u,importing=%u,retained=%u,garbage=%u,planned=%u,unserved=%u\r\n", own->served_slots,
         own->importing_slots, own->retained_slots, own->garbage_slots, own->planned_slots, own->unserved_slots);
     add(b, "dw_move:stage=%s,source=%s,keys=%llu,bytes=%llu,stalled_ms=%llu\r\n", own->move_stage, own->move_source,

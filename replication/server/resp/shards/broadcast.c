@@ -195,7 +195,7 @@ bool broadcast_publish(struct resp_loop *l, const struct pubsub_item *m, bool on
   struct broadcast *all = l->s->delivery.broadcast;
   const struct shard_map *map = topology_map(l);
   if (map && (!map->count || !shard_is_confirmed(l->s->e))) return false; /* a copy must not reach the deployment */
-  const bool has_others = !map || topology_has_other_shards(map);
+  const bool has_others = !map || shard_map_has_others(map);
   if (!has_others && !on_follower) return false;
   pthread_mutex_lock(&all->mu);
   if (!all->map) all->map = shard_map_create();

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "engine/shard/shard.h"
+#include "engine/shard/start.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/protocol/map_entries.h"
@@ -185,8 +186,8 @@ static void reply_info(struct conn *c, const struct shard_map *map) {
       "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\ncluster_slots_pfail:%u\r\n"
       "cluster_slots_fail:%u\r\ncluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%llu\r\n"
       "cluster_my_epoch:%llu\r\ncluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n",
-      shard_is_confirmed(c->s->e) ? "ok" : "fail", SLOT_COUNT, SLOT_COUNT - unreachable - unserved, unreachable,
-      unserved, nodes, size, newest_term, own_term);
+      shard_is_confirmed(c->s->e) && !shard_is_waiting(c->s->e) ? "ok" : "fail", SLOT_COUNT,
+      SLOT_COUNT - unreachable - unserved, unreachable, unserved, nodes, size, newest_term, own_term);
   send_text(c, &text);
 }
 

@@ -1,4 +1,5 @@
 /* See redirect.h. */
+#include "engine/shard/start.h"
 #include "replication/server/resp/shards/redirect.h"
 
 #include "engine/collections/encoding.h"
@@ -40,6 +41,9 @@ static void reply_unserved(dw_engine *e, struct buf *out) {
                                      "shard confirm'");
 }
 
+#define WAITING_ERROR                                                                                                  \
+  "CLUSTERDOWN this node has restarted, and is waiting for the other shards; see 'dabbawal shard status'"
+
 void redirect_reply(struct conn *c, struct buf *out, const struct dw_message *why) {
   if (why->slot >= SEVERAL_SLOTS) {
     resp_error(out, CROSSSLOT);
@@ -52,6 +56,8 @@ void redirect_reply(struct conn *c, struct buf *out, const struct dw_message *wh
     resp_error(out, "TRYAGAIN nothing was done: %s", map ? "the cluster has just stopped being a shard" : "no memory");
   else if (service == SLOT_UNSERVED)
     reply_unserved(c->s->e, out);
+  else if (service != SLOT_ELSEWHERE && shard_is_waiting(c->s->e))
+    resp_error(out, WAITING_ERROR);
   else if (service != SLOT_ELSEWHERE) /* the slot has arrived since the command was refused */
     reply_own_primary(c, out, why->slot);
   else if (topology_primary(c, map, map->slots[why->slot].owner, &to))
@@ -70,7 +76,7 @@ static bool chooses_node(const struct conn *c) {
 bool redirect_keeps_connection(struct conn *c) {
   if (!shard_in_use(c->s->e) || chooses_node(c)) return false;
   const struct shard_map *map = topology_map(c->l);
-  return c->cluster.is_cluster_client || (map && topology_has_other_shards(map));
+  return c->cluster.is_cluster_client || (map && shard_map_has_others(map));
 }
 
 bool redirect_to_primary(struct conn *c, struct buf *out) {
@@ -164,6 +170,8 @@ static void reply_waited_in_vain(struct conn *c, bool for_primary) {
   const size_t at = c->output.buf.len;
   if (for_primary)
     conn_error(c, "CLUSTERDOWN the shard of slot %u has no known primary", c->cluster.used.slot);
+  else if (shard_is_waiting(c->s->e))
+    conn_error(c, WAITING_ERROR);
   else
     conn_error(c, "TRYAGAIN slot %u is moving to this shard, and its hand-over has not finished", c->cluster.used.slot);
   conn_mark_retryable(c, &c->output.buf, at);

@@ -4,6 +4,7 @@
 
 #include "engine/erasure/erasure.h"
 #include "engine/shard/shard.h"
+#include "engine/shard/start.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/server_state.h"
@@ -11,7 +12,7 @@
 #include "replication/shards/peers.h"
 #include "replication/util/address.h"
 
-/* ---- MAP, STATUS, POLL and NOTICE ------------------------------------------------------------------ */
+/* ---- MAP, STATUS, POLL, NOTICE and SERVE ----------------------------------------------------------- */
 
 static int read_map(struct admin_call *call) {
   struct shard_map *map = call->state;
@@ -67,6 +68,15 @@ static int notice(struct admin_call *call) {
   return rc;
 }
 ADMIN_COMMAND(notice_command) = {.run = notice, .operators = true, .event = "setting"};
+
+static int serve(struct admin_call *call) {
+  if (!shard_in_use(call->e)) return dw_fail(DW_INVALID, "this cluster is not a shard");
+  if (!shard_is_confirmed(call->e))
+    return dw_fail(DW_INVALID, "this shard is not confirmed; see 'dabbawal shard status'");
+  shard_clear(call->e);
+  return DW_OK;
+}
+ADMIN_COMMAND(serve_command) = {.run = serve, .operators = true, .event = "setting"};
 
 /* ---- changes --------------------------------------------------------------------------------------- */
 
@@ -213,6 +223,7 @@ static const struct subcommand subs[] = {
     {"status", 2, PERM_MONITOR, status_command, "", "Returns the state of this shard, its moves and its view of the other shards as JSON, or nil.", 0},
     {"poll", 2, ANY_USER | NEVER_DENIED, poll_command, "", "Returns this node's role and a hash of its map. The nodes of the other shards send it once a second.", 0},
     {"notice", 3, STOPS_SLOTS, notice_command, "<map>", "Stops this node from serving if the map shows that its shard was removed by force. The primaries of the other shards send it.", 0},
+    {"serve", 2, CHANGES_SLOTS, serve_command, "", "Ends this node's wait for the other shards.", 0},
     {"init", -4, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] [USER <user>] [CREDENTIALS <name>]", "Makes this cluster the first shard, with all slots. The addresses are its own Redis ports. USER and CREDENTIALS are as in LOGIN.", 0},
     {"join", -5, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] <map> [USER <user>] [CREDENTIALS <name>]", "Makes this empty cluster a shard without slots, given another shard's map. Pass its new map to LEARN on the other shards.", 0},
     {"login", -2, CHANGES_SLOTS, change_command, "[USER <user>] [CREDENTIALS <name>]", "Sets how this shard logs in to the others. CREDENTIALS names a directory in link-credentials/ of each node's data directory.", 0},

@@ -26,12 +26,6 @@ bool topology_awaits_hand_over(struct conn *c) {
   return map && map->import.phase == IMPORT_READY && wait_more(c, HAND_OVER_WAIT_MS);
 }
 
-bool topology_has_other_shards(const struct shard_map *map) {
-  for (unsigned i = 0; i < map->count; i++)
-    if (i != map->self && !map->shards[i].is_removed) return true;
-  return false;
-}
-
 const char *topology_own_address(const dw_status *v) {
   for (uint32_t i = 0; i < v->member_count; i++)
     if (v->members[i].node_id == v->node_id) return v->members[i].client_address;

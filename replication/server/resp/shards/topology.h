@@ -28,7 +28,6 @@ struct cluster_shard {
 const struct shard_map *topology_map(struct resp_loop *);
 /* During a hand-over to this shard, returns true for a short time. The timer then dispatches the command again. */
 bool topology_awaits_hand_over(struct conn *);
-bool topology_has_other_shards(const struct shard_map *); /* that are not removed */
 void topology_shard(struct conn *, const struct shard_map *, unsigned index, struct cluster_shard *out);
 /* Finds a shard's primary, without its id. Returns false if it is unknown. */
 bool topology_primary(struct conn *, const struct shard_map *, unsigned index, struct cluster_node *out);

@@ -59,6 +59,18 @@ static void look_at_confirmation(const struct look *l) {
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "confirm", l->self);
 }
 
+/* @finding shard-waiting (critical): This node serves no slot until [the other shards
+ * answer](docs/guides/shard-recovery.md#after-an-outage). */
+static void look_at_start(const struct look *l) {
+  struct finding *f = findings_add(l->all, "shard-waiting", FINDING_CRITICAL, "",
+                                   "Node %s has restarted, and serves no slot until the other shards have answered",
+                                   field_node_label(l->status, field_id(l->status, "node_id")));
+  sentences_add(f->advice,
+                "Start the other shards. If one cannot start, and nobody has replaced or removed this shard, "
+                "run `dabbawal shard serve`");
+  COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
+}
+
 static bool is_unconfirmed(const cJSON *shard) {
   return field_false(shard, "confirmed");
 }
@@ -188,6 +200,8 @@ void findings_of_shards(struct findings *all, const cJSON *status, const char *s
   if (!l.sharding || field_true(l.sharding, "removed")) return;
   if (field_false(l.sharding, "confirmed"))
     look_at_confirmation(&l);
+  else if (field_true(l.sharding, "waiting"))
+    look_at_start(&l);
   else
     look_at_slots(&l);
   look_at_excess(&l);

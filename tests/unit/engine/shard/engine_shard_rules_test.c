@@ -354,6 +354,20 @@ START_TEST(a_source_that_is_down_delays_no_other) {
 }
 END_TEST
 
+START_TEST(a_map_agrees_only_if_it_has_nothing_to_tell_about_replacements) {
+  ck_assert(shard_map_agrees(&a.map, &a.map) && shard_map_agrees(&a.map, &b.map));
+  restore(&copy, &a, 7);
+  ck_assert(!shard_map_agrees(&b.map, &copy.map)); /* it is unconfirmed */
+  static struct shard_map earlier_c;
+  earlier_c = c.map;
+  confirm(&copy, &b, &c);
+  ck_assert(shard_map_agrees(&copy.map, &b.map));
+  ck_assert(!shard_map_agrees(&a.map, &b.map) && !shard_map_agrees(&a.map, &copy.map));
+  ck_assert(!shard_map_agrees(&b.map, &a.map));     /* the sender has been replaced */
+  ck_assert(!shard_map_agrees(&earlier_c, &b.map)); /* it would pass on the old entry of `a` */
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("shard_rules");
   TCase *t = tcase_create("all");
@@ -367,6 +381,7 @@ int main(void) {
   tcase_add_test(t, a_shard_deletes_foreign_keys_before_it_leaves);
   tcase_add_test(t, a_restored_source_gives_up_what_has_moved_since);
   tcase_add_test(t, a_target_takes_no_slot_from_a_replaced_source);
+  tcase_add_test(t, a_map_agrees_only_if_it_has_nothing_to_tell_about_replacements);
   tcase_add_test(t, only_a_slot_without_an_owner_can_be_claimed);
   tcase_add_loop_test(t, a_restored_shard_gives_up_a_generation_that_another_shard_serves, 0, 2);
   tcase_add_test(t, a_refused_release_resumes_the_copy);

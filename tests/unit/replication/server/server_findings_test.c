@@ -113,6 +113,7 @@ static const struct {
     {PRIMARY("'sharding':{'name':'a','confirmed':false,'replaced':true},"), "critical", "shard-replaced", ""},
     {PRIMARY("'sharding':{'unserved_slots':9,'shards':[{'name':'b','confirmed':false}]},"), "critical",
      "slots-unserved", "No shard serves 9"},
+    {PRIMARY("'sharding':{'waiting':true,'unserved_slots':9},"), "critical", "shard-waiting", ""},
     {PRIMARY("'sharding':{'excess_slots':9},"), "critical", "slots-served-twice", "at least 9"},
     {PRIMARY("'sharding':{'shards':[{'name':'b','removed':true,'unreachable_ms':9000},"
              "{'name':'c','unreachable_ms':4999},{'name':'d','unreachable_ms':5000}]},"),
