@@ -85,6 +85,8 @@ static int send_map(struct node_poll *p, const struct poll_step *s) {
     rc = resp_request_append(&p->socket.io.out, (dw_bytes[]){{"DW.SHARD", 8}, {"NOTICE", 6}, {map.data, map.len}}, 3);
   buf_free(&map);
   p->awaits = AWAITS_NOTICE;
+  p->has_old_entry = false;
+  p->fetched.entries = 0; /* the next poll shows whether it has learned */
   p->asked_ms = s->now_ms;
   return rc;
 }
@@ -100,7 +102,8 @@ static int take_report(struct node_poll *p, struct poll_step *s, const struct sc
   p->result->is_stranger = false;
   p->failures = 0;
   s->has_news = true;
-  if (s->sends_map && r.served_slots) return send_map(p, s);
+  if ((s->sends_map && r.served_slots) || (p->has_old_entry && r.hashes.entries == p->fetched.entries))
+    return send_map(p, s);
   /* A report can be a second old, which is too old for a node that has just started. */
   const bool has_new_entries =
       !p->has_fetched || (r.hashes.entries != p->fetched.entries && r.hashes.entries != s->entries_hash);

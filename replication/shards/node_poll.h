@@ -12,6 +12,7 @@
 struct node_poll {
   struct poll_result *result; /* borrowed; it has the address */
   struct map_hashes fetched;  /* of its last map; zero it to get the map again */
+  bool has_old_entry;         /* the caller sets it if that map has an old entry of this node's shard */
   /* The rest is private. */
   bool is_open, is_refused, has_fetched;
   enum { AWAITS_NOTHING, AWAITS_LOGIN, AWAITS_REPORT, AWAITS_MAP, AWAITS_NOTICE } awaits;

@@ -113,7 +113,9 @@ static void follow_map(struct poller *p) {
   const uint64_t changes = shard_changes(shared->e);
   if (changes == p->map_changes) return;
   shard_map_copy(shared->e, p->map);
-  p->entries_hash = map_entries_hash(p->map);
+  const uint64_t entries_hash = map_entries_hash(p->map);
+  if (entries_hash != p->entries_hash) atomic_store(&shared->refetch, true); /* to see who has an old entry */
+  p->entries_hash = entries_hash;
   const struct shard_login *login = &p->map->login;
   const bool same_login = !strcmp(login->user, p->login.user) && !strcmp(login->credentials, p->login.credentials);
   size_t count = p->map->count, fds_n = 1;
@@ -287,6 +289,8 @@ static void take_map(struct poller *p, struct node_poll *poll, struct poll_step 
   const bool is_valid = shard_map_decode(map->data, map->len, &p->fetched) == DW_OK; /* if not, the learner complains */
   if (is_valid && node_poll_is_answer(poll, step))
     shard_take_answer(step->e, &p->fetched, !poll->result->report.is_starting);
+  poll->has_old_entry = is_valid && p->is_primary && poll->result->report.is_primary && shard_is_confirmed(step->e) &&
+                        peer_has_old_entry(p->map, &p->fetched);
   if (!shard_peers_take_map(p->shared->e, is_valid ? &p->fetched : NULL, map)) poll->fetched = (struct map_hashes){0};
 }
 

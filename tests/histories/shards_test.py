@@ -18,7 +18,7 @@ SEED = os.environ.get("DW_SEED", "1")
 
 
 def histories_are_linearizable(processes):
-    faults = FAULTS * int(os.environ.get("ROUNDS", "0")) or ("kill-source", "kill-target", "freeze-source")
+    faults = FAULTS * int(os.environ.get("ROUNDS", "0")) or ("kill-source", "kill-target", "kill-all", "freeze-source")
     print(f"seed {SEED}")
     with open(f"{processes.dir}/steps.log", "w", buffering=1) as steps:
         history = run_trial(processes, SEED, faults, lambda text: print(text, file=steps))

@@ -132,10 +132,13 @@ def shard_recovery(processes):
     shards.move("0-99", b)
     a.primary.await_archived()
     new, new_a, new_b = (Node(processes, name) for name in ("new", "new-a", "new-b"))
-    names = {"new1:6400": new.address, "new-a1:6400": new_a.address, "new-b1:6400": new_b.address, "a1:6400": new_a.address}
+    names = {"new1:6400": new.address, "new-a1:6400": new_a.address, "new-b1:6400": new_b.address, "a1:6400": a.addresses}
     with Guide("shard-recovery", names) as guide:
         dabbawal("restore", shards.archive_url("b"), new.dir)
         b.primary.kill()
+        a.primary.kill().start()
+        says(guide.run(), "stops waiting")
+        names["a1:6400"] = new_a.address
         new.start()
         says(guide.run(), "Shard b is confirmed")
         for node in new, a.primary:

@@ -14,7 +14,7 @@ from processes import await_, eventually
 from shard_cluster import SLOTS, Shards
 from shard_histories import History
 
-FAULTS = "kill-source", "kill-target", "kill-both", "kill-follower", "freeze-source", "freeze-target", "freeze-follower"
+FAULTS = "kill-source", "kill-target", "kill-both", "kill-all", "kill-follower", "freeze-source", "freeze-target", "freeze-follower"
 STRAYS = 0, 0, 0.05, 0.3  # for each client of the registers, how often it ignores its map
 FLAGS = "--auto-rejoin", "--failover-cooldown", 0, "--max-failovers-per-hour", 0, "--candidate-wait", "300ms", "--peer-timeout", "4s"
 
@@ -84,8 +84,10 @@ class Trial:
         time.sleep(self.rng.uniform(0, 0.15))  # a random point of the next move
         how, who = fault.split("-")
         (source, target), either = self.moving, self.rng.randrange(2)
-        victims = {"source": [source], "target": [target], "both": [source, target], "follower": [(source, target)[either]]}[who]
+        victims = {"source": [source], "target": [target], "both": [source, target], "follower": [(source, target)[either]], "all": []}[who]
         nodes = [roles[shard][who == "follower"] for shard in victims]
+        if who == "all":
+            nodes = self.rng.sample(everyone := [node for shard in self.shards for node in shard.nodes], len(everyone))
         self.note(f"{fault}: {', '.join(node.name for node in nodes)}")
         for node in nodes:
             node.kill() if how == "kill" else node.freeze()

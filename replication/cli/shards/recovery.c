@@ -47,6 +47,30 @@ static struct old_nodes find_old_nodes(const struct deployed_shard *s) {
   return old;
 }
 
+static bool is_waiting(const struct deployed_shard *s) {
+  cJSON *status = shard_read_status(s);
+  const bool waits = field_true(status, "waiting");
+  cJSON_Delete(status);
+  return waits;
+}
+
+/* A waiting shard may be an old cluster, and a restored map may be older than its replacement. Only a shard that serves
+ * knows all replacements. */
+static int check_none_is_old(const struct cli_call *c, const struct deployment *d) {
+  const struct deployed_shard *waiting = NULL;
+  for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++) {
+    if (!s->is_confirmed) continue;
+    if (!is_waiting(s)) return EXIT_OK;
+    waiting = s;
+  }
+  if (!waiting) return EXIT_OK;
+  return cli_fail(c->name, EXIT_RUNTIME,
+                  "shard %s at %s has restarted, and no serving shard can tell whether it was replaced while it was "
+                  "down; nothing was changed. If it was, stop it, and name the cluster that has replaced it. If not, "
+                  "first run dabbawal shard serve %s --force",
+                  waiting->entry.name, waiting->primary, waiting->primary);
+}
+
 /* ---- confirm ----------------------------------------------------------------------------------------- */
 
 static bool needs_confirmation(const struct deployed_shard *s) {
@@ -105,7 +129,8 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
                     "shard %s knows no other shard, but its data may be older than they are. Also name a node of a "
                     "running shard, or give --alone if there is none",
                     d->shards[0].entry.name);
-  if (!gains_slots || deployment_check_reachable(d) == DW_OK) return EXIT_OK;
+  if (!gains_slots) return EXIT_OK;
+  if (deployment_check_reachable(d) == DW_OK) return check_none_is_old(c, d);
   return cli_fail(
       c->name, EXIT_RUNTIME,
       "%s. It may own slots that the restored data also has. Start it, or name its restored cluster too. " IF_GONE,
@@ -198,7 +223,10 @@ static void print_outcome(const struct cli_call *c, const struct deployment *d) 
   for (size_t i = 0; i < d->count; i++) {
     const struct deployed_shard *s = &d->shards[i];
     deployment_slots(d, i, &slots);
-    if (s->is_named && s->is_confirmed)
+    if (s->is_named && s->is_confirmed && is_waiting(s))
+      printf("Shard %s is confirmed, but is still waiting for the other shards; see dabbawal shard status %s\n",
+             s->entry.name, s->primary);
+    else if (s->is_named && s->is_confirmed)
       printf("Shard %s is confirmed, and serves %s.\n", s->entry.name, slots_describe(&slots).text);
     if (s->map && !s->is_confirmed)
       printf("Shard %s still needs: dabbawal shard confirm %s\n", s->entry.name, s->primary);
@@ -238,9 +266,7 @@ int shard_serve(struct cli_call *c, struct deployment **deployment) {
   struct deployed_shard *s;
   char addresses[DW_LINK_REMOTES_BYTES], one[ADDRESS_BYTES];
   if (shard_find_working(c, d, d->shards[d->named].entry.name, &s)) return EXIT_RUNTIME;
-  cJSON *status = shard_read_status(s);
-  const bool is_serving = field_false(status, "waiting");
-  cJSON_Delete(status);
+  const bool is_serving = !is_waiting(s);
   if (!is_serving && !shard_flag.force && deployment_check_confirmed(d))
     return cli_fail(c->name, EXIT_RUNTIME,
                     "%s. So the command cannot tell whether shard %s was replaced or removed while it was down. If you "
@@ -423,7 +449,7 @@ static int check_gone(const struct cli_call *c, const struct deployment *d, cons
 int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_shard *lost) {
   struct slot_set slots = {0};
   size_t reachable = 0;
-  if (check_gone(c, d, lost)) return EXIT_RUNTIME;
+  if (check_gone(c, d, lost) || check_none_is_old(c, d)) return EXIT_RUNTIME;
   for (size_t i = 0; i < d->count; i++) reachable += d->shards[i].map != NULL;
   if (!reachable) return cli_fail(c->name, EXIT_RUNTIME, "no shard answers; name a node of a running shard");
   for (unsigned slot = 0; slot < SLOT_COUNT; slot++)

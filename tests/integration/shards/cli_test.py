@@ -294,21 +294,28 @@ def all_shards_are_restored_at_new_addresses(processes):
 
 
 def shards_get_new_addresses(processes):
+    def move_nodes(round_, *moved):
+        for one in moved:
+            one.primary.kill()
+        for one in moved:
+            new = Node(processes, f"{one.name}-{round_}")
+            new.dir = one.primary.dir
+            one.nodes = [new.start()]
+
     shards = Shards(processes)
     a, b, c = shards.start("a", "b", "c")
     shard("move", a, "b", "8192-16383")
     b.call("SET", HIGH, "v")
-    for moved in b, c:
-        old, new = moved.primary, Node(processes, f"new-{moved.name}")
-        old.kill()
-        new.dir = old.dir
-        moved.nodes = [new.start()]
-    says(shard("status", a), "dabbawal shard confirm")
-    says(shard("confirm", b), "cannot reach shard c")
-    assert by_name(a, "primary") == {"a": a.addresses, "b": b.addresses, "c": None}
-    shard("confirm", c, "--dry-run")
+    move_nodes(1, b, c)  # both still reach `a`, and tell it
+    shards.await_agreement()
+
+    move_nodes(2, a, b, c)
+    says(shard("status", a), "a: waiting", "dabbawal shard confirm")
+    shard("confirm", a, b, c, "--dry-run")
     assert by_name(a, "state")["c"] == "unreachable"
-    shard("confirm", c)
+    says(shard("confirm", a, b), "cannot reach shard c", "Shard a is confirmed, but is still waiting")
+    assert by_name(a, "primary") == {"a": a.addresses, "b": b.addresses, "c": None}
+    shard("confirm", c, a)
     shards.await_agreement()
     with shards.client() as client:
         assert client.call("GET", HIGH) == "v"

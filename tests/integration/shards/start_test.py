@@ -27,10 +27,10 @@ def kill(*shards):
             node.kill()
 
 
-def restore(shards, old):
+def restore(shards, old, *options):
     """Returns the restored cluster, which has new addresses."""
     node = Node(shards.processes, f"new-{old.name}")
-    dabbawal("restore", shards.archive_url(old.name), node.dir, "--go-on")
+    dabbawal("restore", shards.archive_url(old.name), node.dir, "--go-on", *options)
     return Shard(old.name, [node.start()])
 
 
@@ -132,6 +132,24 @@ def replaced_shards_that_return_together_serve_nothing(processes):
     assert a.ask("SET", IN_A, "lost") != "OK"
 
 
+def a_restored_shard_does_not_trust_a_waiting_one(processes):
+    """The backup of `b` is older than the replacement of `a`."""
+    shards = Shards(processes, archive=True)
+    a, b = deploy(shards, a=1, b=1)
+    a.primary.await_archived()
+    before = b.primary.await_archived()
+    kill(a)
+    new_a = restore(shards, a)
+    dabbawal("shard", "confirm", new_a.addresses)
+    kill(b)
+    a.primary.start()
+    new_b = restore(shards, b, "--to-lsn", before)
+    says(dabbawal("shard", "confirm", new_b.addresses, code=1), f"shard a at {a.addresses} has restarted", "dabbawal shard serve")
+    eventually("the refusal", lambda: tool("shard", "remove", a.addresses, "b", "--force"), lambda done: "has restarted" in done.stderr)
+    dabbawal("shard", "confirm", new_b.addresses, new_a.addresses)
+    assert new_b.call("SET", IN_C, "v") == "OK" and a.ask("SET", IN_A, "lost") != "OK"
+
+
 def a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing(processes):
     a, b = deploy(Shards(processes), a=1, b=1)
     b.call("SET", IN_C, "old")
@@ -163,4 +181,5 @@ def the_command_asks_for_a_shard_whose_login_fails(processes):
 
 play(after_an_outage_the_shards_wait_for_each_other, one_serving_shard_is_enough, a_serving_node_of_its_own_shard_is_enough,
      a_primary_without_its_followers_does_not_count, replaced_shards_that_return_together_serve_nothing,
-     a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing, the_command_asks_for_a_shard_whose_login_fails)
+     a_restored_shard_does_not_trust_a_waiting_one, a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing,
+     the_command_asks_for_a_shard_whose_login_fails)

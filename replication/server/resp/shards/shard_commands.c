@@ -222,7 +222,7 @@ static const struct subcommand subs[] = {
     {"map", 2, ANY_USER | NEVER_DENIED, map_command, "", "Returns the shard map that this node has applied, in binary form, or nil if the cluster is not a shard.", 0},
     {"status", 2, PERM_MONITOR, status_command, "", "Returns the state of this shard, its moves and its view of the other shards as JSON, or nil.", 0},
     {"poll", 2, ANY_USER | NEVER_DENIED, poll_command, "", "Returns this node's role and a hash of its map. The nodes of the other shards send it once a second.", 0},
-    {"notice", 3, STOPS_SLOTS, notice_command, "<map>", "Stops this node from serving if the map shows that its shard was removed by force. The primaries of the other shards send it.", 0},
+    {"notice", 3, STOPS_SLOTS, notice_command, "<map>", "Gives this node another shard's map. It learns new addresses, and stops serving if its shard was removed by force. The primaries of the other shards send it.", 0},
     {"serve", 2, CHANGES_SLOTS, serve_command, "", "Ends this node's wait for the other shards.", 0},
     {"init", -4, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] [USER <user>] [CREDENTIALS <name>]", "Makes this cluster the first shard, with all slots. The addresses are its own Redis ports. USER and CREDENTIALS are as in LOGIN.", 0},
     {"join", -5, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] <map> [USER <user>] [CREDENTIALS <name>]", "Makes this empty cluster a shard without slots, given another shard's map. Pass its new map to LEARN on the other shards.", 0},
