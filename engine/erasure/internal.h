@@ -76,6 +76,9 @@ int erasure_summary_get(const struct keyspace *, struct erasure_summary *); /* a
 int erasure_summary_put(dw_batch *out, const struct erasure_summary *);
 /* Reads the summary from this node's store. */
 int erasure_summary_applied(dw_engine *, struct erasure_summary *);
+#define ERASURE_KEY_BYTES 17u
+enum erasure_kind { RECORD_OPEN = 'o', RECORD_CLOSED = 'c', RECORD_INHERITED = 'i' }; /* the first byte of the key */
+struct slice erasure_key(enum erasure_kind, const struct hash128 *id, uint8_t key[ERASURE_KEY_BYTES]);
 int erasure_get(const struct keyspace *, const struct hash128 *id, struct erasure *, bool *closed);
 /* Logs a new or changed record. A change of `closed` closes or reopens it. */
 int erasure_put(struct write_view *, dw_batch *out, struct erasure *, bool closed);

@@ -103,6 +103,13 @@ int erasure_decode(const void *bytes, size_t n, struct erasure *r) {
   return DW_OK;
 }
 
+bool erasure_id_text_ends(const char *id_in_hex, const char *suffix) {
+  char wanted[33];
+  const struct hash128 id = erasure_id_with((struct hash128){{0}}, suffix);
+  hash128_hex(&id, wanted);
+  return strlen(id_in_hex) == 32 && strcmp(id_in_hex + 16, wanted + 16) == 0;
+}
+
 enum erasure_stage erasure_peer_stage(const struct erasure *r, uint64_t cluster) {
   for (uint32_t i = 0; i < r->peer_count; i++)
     if (r->peers[i].cluster == cluster) return r->peers[i].stage;
@@ -214,6 +221,21 @@ bool erasure_is_repeated_by(const struct erasure *r, const struct erasure *later
 int erasure_set_add(struct erasure_set *s, const struct erasure *r) {
   s->sorted = false;
   return buf_append(&s->bytes, r, sizeof *r);
+}
+
+_Static_assert(offsetof(struct erasure, id) == 0, "by_id compares an id with a record");
+
+static int by_id(const void *a, const void *b) {
+  return memcmp(a, b, sizeof(struct hash128));
+}
+
+void erasure_set_sort_by_id(struct erasure_set *s) {
+  s->sorted = false;
+  if (s->bytes.len) qsort(s->bytes.data, erasure_set_count(s), sizeof(struct erasure), by_id);
+}
+
+const struct erasure *erasure_set_find(const struct erasure_set *s, const struct hash128 *id) {
+  return s->bytes.len ? bsearch(id, s->bytes.data, erasure_set_count(s), sizeof(struct erasure), by_id) : NULL;
 }
 
 /* Erasures of one group give a key the same digest. */

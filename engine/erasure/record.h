@@ -68,6 +68,7 @@ static inline struct hash128 erasure_id_with(struct hash128 id, const char *suff
   memcpy(id.b + 8, suffix, 8);
   return id;
 }
+bool erasure_id_text_ends(const char *id_in_hex, const char *suffix);
 static inline bool erasure_id_is_purge(const struct hash128 *id) {
   return erasure_id_ends(id, PURGE_ID_SUFFIX);
 }
@@ -120,6 +121,9 @@ static inline size_t erasure_set_count(const struct erasure_set *s) {
   return s->bytes.len / sizeof(struct erasure);
 }
 int erasure_set_add(struct erasure_set *, const struct erasure *);
+void erasure_set_sort_by_id(struct erasure_set *);
+/* The set must be sorted by id. Returns NULL if it lacks the id. */
+const struct erasure *erasure_set_find(const struct erasure_set *, const struct hash128 *id);
 /* Sets *found to the latest erasure that covers the key, or to NULL. It reorders the set, and costs one hash for each
  * different pair of secret and prefix length. Errors: those of cipher_load. */
 int erasure_set_match(struct erasure_set *, const void *key, size_t klen, struct erasure **found);

@@ -16,7 +16,6 @@
 #include "wal/base/minmax.h"
 
 #define SUMMARY_BYTES (CIPHER_KEY_BYTES + 40u)
-#define KEY_BYTES 17u
 static const uint8_t SUMMARY_KEY = 's';
 
 static int decode_summary(void *arg, const char *val, size_t n) {
@@ -61,16 +60,20 @@ int erasure_summary_put(dw_batch *out, const struct erasure_summary *s) {
   return batch_put_in(out, NS_ERASURES, &SUMMARY_KEY, 1, value, sizeof value);
 }
 
-static struct slice key_of(const struct hash128 *id, bool closed, uint8_t key[KEY_BYTES]) {
-  key[0] = closed ? 'c' : 'o';
+struct slice erasure_key(enum erasure_kind kind, const struct hash128 *id, uint8_t key[ERASURE_KEY_BYTES]) {
+  key[0] = (uint8_t)kind;
   memcpy(key + 1, id->b, sizeof id->b);
-  return (struct slice){key, KEY_BYTES};
+  return (struct slice){key, ERASURE_KEY_BYTES};
+}
+
+static struct slice key_of(const struct hash128 *id, bool closed, uint8_t key[ERASURE_KEY_BYTES]) {
+  return erasure_key(closed ? RECORD_CLOSED : RECORD_OPEN, id, key);
 }
 
 int erasure_get(const struct keyspace *k, const struct hash128 *id, struct erasure *r, bool *closed) {
   struct value_head head;
   struct buf value = {0};
-  uint8_t key[KEY_BYTES];
+  uint8_t key[ERASURE_KEY_BYTES];
   int rc = keyspace_get(k, NS_ERASURES, key_of(id, false, key), &head, &value);
   *closed = rc == DW_NOT_FOUND;
   if (*closed) rc = keyspace_get(k, NS_ERASURES, key_of(id, true, key), &head, &value);
@@ -83,7 +86,7 @@ int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool clo
   const struct keyspace k = {.log = v};
   struct erasure_summary s;
   struct erasure before;
-  uint8_t key[KEY_BYTES], value[ERASURE_RECORD_MAX_BYTES];
+  uint8_t key[ERASURE_KEY_BYTES], value[ERASURE_RECORD_MAX_BYTES];
   bool was_closed;
   int rc = r->linked ? write_trigger_lock(v) : DW_OK; /* a link's worker may be reading it */
   if (rc) return rc;
@@ -103,7 +106,8 @@ int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool clo
     r->recorded_ms = before.recorded_ms; /* an archive can have a widened erasure twice */
     r->recorded_lsn = before.recorded_lsn;
     s.open = s.open + was_closed - closed;
-    if (closed != was_closed) rc = batch_delete_in(out, NS_ERASURES, key_of(&r->id, was_closed, key).data, KEY_BYTES);
+    if (closed != was_closed)
+      rc = batch_delete_in(out, NS_ERASURES, key_of(&r->id, was_closed, key).data, ERASURE_KEY_BYTES);
     if (rc) return rc;
   }
   recent_erasures_note(v, s.changed_lsn, is_new || (r->widened && r->stage == ERASURE_RECEIVED) ? &r->id : NULL);
@@ -111,7 +115,8 @@ int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool clo
   s.without_integers |= r->cleaned_lsn > s.cleaned_lsn;
   s.cleaned_lsn = greatest(s.cleaned_lsn, r->cleaned_lsn);
   if (!r->remote) memcpy(s.secret, r->secret, sizeof s.secret);
-  rc = batch_put_in(out, NS_ERASURES, key_of(&r->id, closed, key).data, KEY_BYTES, value, erasure_encode(r, value));
+  rc = batch_put_in(out, NS_ERASURES, key_of(&r->id, closed, key).data, ERASURE_KEY_BYTES, value,
+                    erasure_encode(r, value));
   return rc ? rc : erasure_summary_put(out, &s);
 }
 
@@ -133,7 +138,7 @@ int erasure_scan(dw_snapshot *snapshot, uint8_t ns, struct slice prefix, erasure
 
 struct loading {
   struct erasure_set *set;
-  dw_lsn after;
+  dw_lsn from; /* records that were last changed before it are left out */
 };
 
 static int load_record(void *arg, struct slice key, struct slice value) {
@@ -141,16 +146,25 @@ static int load_record(void *arg, struct slice key, struct slice value) {
   struct erasure r;
   (void)key;
   const int rc = erasure_decode(value.data, value.n, &r);
-  return rc || r.changed_lsn <= l->after ? rc : erasure_set_add(l->set, &r);
+  return rc || r.changed_lsn < l->from ? rc : erasure_set_add(l->set, &r);
 }
 
-static int load_after(dw_snapshot *snapshot, bool closed, dw_lsn after, struct erasure_set *set) {
-  const struct slice prefix = {(const uint8_t *)(closed ? "c" : "o"), 1};
-  return erasure_scan(snapshot, NS_ERASURES, prefix, load_record, &(struct loading){set, after});
+static int load_from(dw_snapshot *snapshot, enum erasure_kind kind, dw_lsn from, struct erasure_set *set) {
+  const struct slice prefix = {&(uint8_t){(uint8_t)kind}, 1};
+  return erasure_scan(snapshot, NS_ERASURES, prefix, load_record, &(struct loading){set, from});
 }
 
 int erasure_load(dw_snapshot *snapshot, bool closed, struct erasure_set *set) {
-  return load_after(snapshot, closed, 0, set);
+  return load_from(snapshot, closed ? RECORD_CLOSED : RECORD_OPEN, 0, set);
+}
+
+int erasures_inherited(dw_engine *e, struct erasure_set *set) {
+  dw_snapshot *snapshot = NULL;
+  if (!(engine_features(e) & BLOCK_FEATURE_SHARDING)) return DW_OK;
+  int rc = dw_snapshot_create(e, NULL, &snapshot);
+  if (rc == DW_OK) rc = load_from(snapshot, RECORD_INHERITED, 0, set);
+  dw_snapshot_destroy(snapshot);
+  return rc;
 }
 
 struct sample {
@@ -176,8 +190,8 @@ int erasures_changed(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, struct er
   int rc = snapshot ? erasure_summary_get(&k, &s) : erasure_summary_applied(e, &s);
   if (rc || s.changed_lsn <= *lsn) return rc;
   if (!snapshot && (rc = dw_snapshot_create(e, NULL, &k.snapshot)) == DW_OK) rc = erasure_summary_get(&k, &s);
-  if (rc == DW_OK) rc = load_after(k.snapshot, false, *lsn, set);
-  if (rc == DW_OK) rc = load_after(k.snapshot, true, *lsn, set);
+  if (rc == DW_OK) rc = load_from(k.snapshot, RECORD_OPEN, *lsn + 1, set);
+  if (rc == DW_OK) rc = load_from(k.snapshot, RECORD_CLOSED, *lsn + 1, set);
   if (rc == DW_OK) *lsn = s.changed_lsn;
   if (!snapshot) dw_snapshot_destroy(k.snapshot);
   return rc;

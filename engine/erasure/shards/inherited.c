@@ -8,24 +8,13 @@
 #include "engine/format/features.h"
 #include "engine/shard/shard.h"
 
-#define INHERITED 'i'
-#define KEY_BYTES 17u
-
-/* ---- writing --------------------------------------------------------------------------------------- */
-
-static struct slice key_of(const struct erasure *r, uint8_t key[KEY_BYTES]) {
-  key[0] = INHERITED;
-  memcpy(key + 1, r->id.b, sizeof r->id.b);
-  return (struct slice){key, KEY_BYTES};
-}
-
 /* The erasure of a linked cluster covers only linked keys, which a shard does not have. */
 int inherited_export(struct slice key, struct slice value, dw_batch *out) {
-  uint8_t new_key[KEY_BYTES], bytes[ERASURE_RECORD_MAX_BYTES];
+  uint8_t new_key[ERASURE_KEY_BYTES], bytes[ERASURE_RECORD_MAX_BYTES];
   struct erasure own;
-  if (key.n != KEY_BYTES) return DW_OK;
-  if (key.data[0] == INHERITED) return batch_put_in(out, NS_ERASURES, key.data, key.n, value.data, value.n);
-  if (key.data[0] != 'o' && key.data[0] != 'c') return DW_OK;
+  if (key.n != ERASURE_KEY_BYTES) return DW_OK;
+  if (key.data[0] == RECORD_INHERITED) return batch_put_in(out, NS_ERASURES, key.data, key.n, value.data, value.n);
+  if (key.data[0] != RECORD_OPEN && key.data[0] != RECORD_CLOSED) return DW_OK;
   const int rc = erasure_decode(value.data, value.n, &own);
   if (rc || own.remote || erasure_id_is_purge(&own.id)) return rc;
   struct erasure r = {.id = erasure_id_with(own.id, INHERITED_ID_SUFFIX),
@@ -34,13 +23,15 @@ int inherited_export(struct slice key, struct slice value, dw_batch *out) {
                       .recorded_ms = own.recorded_ms};
   memcpy(r.secret, own.secret, sizeof r.secret);
   memcpy(r.digest, own.digest, sizeof r.digest);
-  return batch_put_in(out, NS_ERASURES, key_of(&r, new_key).data, KEY_BYTES, bytes, erasure_encode(&r, bytes));
+  return batch_put_in(out, NS_ERASURES, erasure_key(RECORD_INHERITED, &r.id, new_key).data, ERASURE_KEY_BYTES, bytes,
+                      erasure_encode(&r, bytes));
 }
 
 bool inherited_is_valid(struct slice key, struct slice value) {
-  uint8_t expected[KEY_BYTES];
+  uint8_t expected[ERASURE_KEY_BYTES];
   struct erasure r;
-  return erasure_decode(value.data, value.n, &r) == DW_OK && slice_equal(key, key_of(&r, expected)) &&
+  return erasure_decode(value.data, value.n, &r) == DW_OK &&
+         slice_equal(key, erasure_key(RECORD_INHERITED, &r.id, expected)) &&
          (erasure_id_ends(&r.id, INHERITED_ID_SUFFIX) || erasure_id_ends(&r.id, REMOVAL_ID_SUFFIX));
 }
 
@@ -51,35 +42,14 @@ int inherited_adopt(struct write_view *v, dw_batch *out, struct slice key, struc
 
 int inherited_note_removal(struct write_view *v, dw_batch *out, const struct hash128 *cluster,
                            const struct hash128 *deployment) {
-  uint8_t key[KEY_BYTES], bytes[ERASURE_RECORD_MAX_BYTES];
+  uint8_t key[ERASURE_KEY_BYTES], bytes[ERASURE_RECORD_MAX_BYTES];
   struct erasure r = {.id = erasure_id_with(*cluster, REMOVAL_ID_SUFFIX), .recorded_ms = write_view_now_ms(v)};
   memcpy(r.secret, deployment->b, sizeof deployment->b);
-  return inherited_adopt(v, out, key_of(&r, key), (struct slice){bytes, erasure_encode(&r, bytes)});
+  return inherited_adopt(v, out, erasure_key(RECORD_INHERITED, &r.id, key),
+                         (struct slice){bytes, erasure_encode(&r, bytes)});
 }
 
 /* ---- reading --------------------------------------------------------------------------------------- */
-
-static int add_record(void *set, struct slice key, struct slice value) {
-  struct erasure r;
-  (void)key;
-  const int rc = erasure_decode(value.data, value.n, &r);
-  return rc ? rc : erasure_set_add(set, &r);
-}
-
-int erasures_inherited(dw_engine *e, struct erasure_set *set) {
-  dw_snapshot *snapshot = NULL;
-  if (!(engine_features(e) & BLOCK_FEATURE_SHARDING)) return DW_OK;
-  int rc = dw_snapshot_create(e, NULL, &snapshot);
-  if (rc == DW_OK) rc = erasure_scan(snapshot, NS_ERASURES, (struct slice){&(uint8_t){INHERITED}, 1}, add_record, set);
-  dw_snapshot_destroy(snapshot);
-  return rc;
-}
-
-static bool has_id(const struct erasure_set *set, const struct hash128 *id) {
-  for (size_t i = 0; i < erasure_set_count(set); i++)
-    if (hash128_eq(&erasure_set_at(set, i)->id, id)) return true;
-  return false;
-}
 
 /* A deployment's id is the cluster id of its first shard, whose data became the deployment's. A cluster that has
  * inherited its own removal has been added again, and had its own parts of the erasures up to the restore point. */
@@ -89,8 +59,10 @@ int erasures_choose_for_removed(dw_engine *e, const struct removed_shard_erasure
   struct shard_map *map = shard_map_create();
   int rc = map ? shard_map_read(e, map) : DW_NO_MEMORY;
   if (rc == DW_OK) rc = erasures_inherited(e, &inherited);
+  erasure_set_sort_by_id(&inherited);
   const struct hash128 removal = erasure_id_with(x->cluster, REMOVAL_ID_SUFFIX);
-  const bool has_returned = has_id(&inherited, &removal), was_shard = engine_features(e) & BLOCK_FEATURE_SHARDING;
+  const bool has_returned = erasure_set_find(&inherited, &removal),
+             was_shard = engine_features(e) & BLOCK_FEATURE_SHARDING;
   const struct removed_shard_erasure *one = (const struct removed_shard_erasure *)(const void *)x->list.data;
   for (size_t left = x->list.len / sizeof *one; rc == DW_OK && left; left--, one++) {
     struct erasure r = one->record;

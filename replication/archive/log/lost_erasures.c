@@ -12,23 +12,12 @@
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
-_Static_assert(offsetof(struct erasure, id) == 0, "by_id compares an id with a record");
-
-static int by_id(const void *a, const void *b) {
-  return memcmp(a, b, sizeof(struct hash128));
-}
-
-static bool has(const struct erasure_set *own, const struct hash128 *id) {
-  const size_t count = erasure_set_count(own);
-  return count && bsearch(id, own->bytes.data, count, sizeof(struct erasure), by_id);
-}
-
 static int load_own(dw_engine *e, dw_consistency level, struct erasure_set *own) {
   dw_snapshot *snapshot = NULL;
   int rc = dw_snapshot_create(e, &(dw_read_options){.consistency = level}, &snapshot);
   if (rc == DW_OK) rc = erasures_changed(e, snapshot, &(dw_lsn){0}, own);
   dw_snapshot_destroy(snapshot);
-  if (own->bytes.len) qsort(own->bytes.data, erasure_set_count(own), sizeof(struct erasure), by_id);
+  erasure_set_sort_by_id(own);
   return rc;
 }
 
@@ -64,7 +53,7 @@ int lost_erasures_find(dw_engine *e, struct bucket *bucket, const struct hash128
   const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
   for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
     if (lost->len == LOST_ERASURES_MAX * sizeof(struct lost_erasure)) break;
-    if (has(&own, &name[i].id)) continue;
+    if (erasure_set_find(&own, &name[i].id)) continue;
     rc = env_mono_ns(engine_env(e)) < deadline_ns ? check_record(e, bucket, &name[i], &own, lost)
                                                   : dw_fail(DW_TIMEOUT, "the records take too long to read");
   }
@@ -95,7 +84,7 @@ static int load_history(dw_engine *e, struct history *h) {
 static bool is_covered(const struct erasure_set *own, const struct erasure *r) {
   for (size_t i = 0; i < erasure_set_count(own); i++)
     if (erasure_is_repeated_by(r, erasure_set_at(own, i))) return true;
-  return has(own, &r->id);
+  return erasure_set_find(own, &r->id) != NULL;
 }
 
 static bool ran_as_copy(const struct history *h, const struct epoch_record *since) {
@@ -163,7 +152,7 @@ int lost_erasures_at_start(dw_engine *e, struct bucket *bucket, const struct has
   for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
     struct erasure r;
     struct archived_history theirs;
-    if (has(&h.own, &name[i].id)) continue;
+    if (erasure_set_find(&h.own, &name[i].id)) continue;
     rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &r, &theirs);
     if (rc == DW_OK) {
       rc = add_if_lost_at_start(e, &h, &r, &theirs, lost);

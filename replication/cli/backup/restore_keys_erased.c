@@ -1,12 +1,6 @@
 /* Keeps restore --keys from writing keys that have been erased. See restore_keys_state.h. */
 #include "engine/erasure/record.h"
-#include "replication/archive/log/object.h"
 #include "replication/cli/backup/restore_keys_state.h"
-
-static bool is_inherited(const struct last_erasure *last) {
-  struct hash128 id;
-  return archive_name_hash(&(const char *){last->id}, '\0', &id) && erasure_id_ends(&id, INHERITED_ID_SUFFIX);
-}
 
 /* A removed shard has no part of the later erasures, so a wrong clock would bring their keys back. */
 static bool is_source_removed(const struct run *r) {
@@ -20,7 +14,8 @@ static bool is_source_removed(const struct run *r) {
 static bool source_lacks(struct run *r, const char *shard, const struct last_erasure *last) {
   dw_erasure known;
   /* Each shard has its own id for an erasure, so only the time tells whether the source has had that of another one. */
-  const bool is_foreign = is_inherited(last) || (shard && r->source.name[0] && strcmp(shard, r->source.name) != 0);
+  const bool is_foreign = erasure_id_text_ends(last->id, INHERITED_ID_SUFFIX) ||
+                          (shard && r->source.name[0] && strcmp(shard, r->source.name) != 0);
   if (is_foreign && !is_source_removed(r) && last->recorded_ms < r->opt->source_ms) return false;
   return last->id[0] &&
          (dw_erasure_get(r->then, last->id, &known) || (known.remote && known.state == DW_ERASURE_DELETING));

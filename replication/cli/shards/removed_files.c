@@ -75,14 +75,6 @@ static dw_lsn last_use(const struct shard_map *map) {
   return lsn;
 }
 
-static bool is_purge(const cJSON *erasure) {
-  char suffix[DW_ERASURE_ID_BYTES];
-  const struct hash128 id = erasure_id_with((struct hash128){{0}}, PURGE_ID_SUFFIX);
-  hash128_hex(&id, suffix);
-  const char *text = field_text(erasure, "id");
-  return strlen(text) == DW_ERASURE_ID_BYTES - 1 && strcmp(text + 16, suffix + 16) == 0;
-}
-
 static int find_purge(struct check *k) {
   const cJSON *one;
   struct buf text = {0};
@@ -96,7 +88,7 @@ static int find_purge(struct check *k) {
   if (rc) return fail(k, "Run this command again");
   cJSON_ArrayForEach(one, k->erasures) {
     const dw_lsn lsn = strtoull(field_id(one, "lsn"), NULL, 10);
-    if (is_purge(one) && lsn > newest) k->purge = one, newest = lsn;
+    if (erasure_id_text_ends(field_text(one, "id"), PURGE_ID_SUFFIX) && lsn > newest) k->purge = one, newest = lsn;
   }
   return EXIT_OK;
 }
