@@ -38,20 +38,6 @@ struct concurrent_erasures {
   bool by_clocks;     /* in and out: an erasure that is applied is known to come from another timeline */
 };
 
-/* The erasures that the archive has for the deployments from which the restored cluster was removed. */
-struct removed_shard_erasures {
-  struct hash128 cluster; /* the restored cluster's original id */
-  uint64_t point_ms;      /* the time of the last restored commit */
-  struct buf list;        /* of struct removed_shard_erasure; the caller frees it */
-};
-struct removed_shard_erasure {
-  struct erasure record;
-  struct hash128 deployment;
-  uint64_t removed_ms; /* according to the shard that has archived the record */
-};
-/* Adds those that apply to the restored data to `later`. Errors: DW_NO_MEMORY, and those of reading the store. */
-int erasures_choose_for_removed(dw_engine *, const struct removed_shard_erasures *, struct erasure_set *later);
-
 struct reapplied_erasures {
   uint64_t count;
   uint64_t keys;      /* UINT64_MAX if one came from a linked cluster, because those keys are not counted */
@@ -74,7 +60,8 @@ void erasures_note_node(dw_engine *, uint64_t node_id, dw_lsn purged_lsn);
 
 /* Adds the erasures that have changed after *lsn to the set, and advances *lsn. The snapshot may be NULL. */
 int erasures_changed(dw_engine *, dw_snapshot *, dw_lsn *lsn, struct erasure_set *);
-/* Adds the records that moves have brought, and those of removed shards. Errors: as for erasures_choose_for_removed. */
+/* Adds the records that moves have brought, and those of removed shards. Errors: DW_NO_MEMORY, and those of reading the
+ * store. */
 int erasures_inherited(dw_engine *, struct erasure_set *);
 /* Reports that the archive has all erasures that erasures_changed has returned up to this LSN. */
 void erasures_note_archived(dw_engine *, dw_lsn);

@@ -49,6 +49,7 @@ struct restore_dir {
   size_t group_n, group_bytes;
   bool finished, resumable;
   bool has_erased; /* the store has records of erasures, which the archive may not have stored yet */
+  bool was_shard;
 };
 
 struct path {
@@ -245,6 +246,7 @@ static int open_store(struct restore_dir *r, bool must_exist, struct store **out
   rc = format_key_find(*out, block_features_known());
   if (rc == DW_OK) rc = (*out)->ops->marker(*out, true, &r->stored);
   r->has_erased = (*out)->features & BLOCK_FEATURE_ERASURE;
+  r->was_shard = (*out)->features & BLOCK_FEATURE_SHARDING;
   if (rc) (*out)->ops->close(*out);
   store_marker_at_genesis(&r->stored, &r->node.cluster_id);
   return rc;
@@ -448,6 +450,16 @@ static int rewrite_store(struct restore_dir *r) {
   return rc;
 }
 
+static int add_erasures(struct restore_dir *r, struct restore_dir_end *end) {
+  dw_engine *e = NULL;
+  if (!r->was_shard) return end->add_erasures(end->arg, NULL, end);
+  int rc = open_log(r, 256u << 10);
+  if (rc == DW_OK) rc = close_log(r);
+  if (rc == DW_OK) rc = open_engine(r, DW_FOLLOWER, &e);
+  if (rc == DW_OK) rc = close_engine(e, end->add_erasures(end->arg, e, end));
+  return rc ? rc : env_remove_tree(r->env, r->log);
+}
+
 /* Leaves no log, because the deletes name the keys. The next open replaces the store's MANIFEST. A follower cannot
  * write; it gets later erasures from its cluster's log. */
 static int apply_erasures(struct restore_dir *r, struct restore_dir_end *end) {
@@ -457,8 +469,7 @@ static int apply_erasures(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, DW_PRIMARY, &e);
   if (rc) return rc;
-  rc = erasures_choose_for_removed(e, &end->of_deployment, end->erasures);
-  rc = close_engine(e, rc ? rc : erasures_reapply(e, end->erasures, end->concurrent, &end->erased));
+  rc = close_engine(e, erasures_reapply(e, end->erasures, end->concurrent, &end->erased));
   if (rc == DW_OK) rc = rewrite_store(r);
   return rc ? rc : env_remove_tree(r->env, r->log);
 }
@@ -481,7 +492,7 @@ static void keep_unapplied(dw_engine *e, struct buf *names) {
 
 static bool has_erasures(const struct restore_dir *r, const struct restore_dir_end *end) {
   return end->erasures && !end->no_commits &&
-         (r->has_erased || erasure_set_count(end->erasures) || end->of_deployment.list.len ||
+         (r->has_erased || erasure_set_count(end->erasures) ||
           (end->concurrent && erasure_set_count(&end->concurrent->set)));
 }
 
@@ -494,6 +505,7 @@ static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = node_file_save(r->env, r->work, &r->node);
   if (rc == DW_OK) rc = write_empty_known_file(r);
   end->pos = r->stored;
+  if (rc == DW_OK && end->add_erasures) rc = add_erasures(r, end);
   if (rc == DW_OK && has_erasures(r, end) && r->stored.lsn) rc = apply_erasures(r, end);
   if (rc == DW_OK) rc = open_log(r, 256u << 10);
   if (rc == DW_OK) rc = close_log(r);

@@ -62,14 +62,17 @@ struct restore_dir_end {
   bool stands;                  /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
   bool no_commits;              /* in: do not add the commits that start to encrypt the log of a plain cluster */
   struct erasure_set *erasures; /* in: those to apply unless the data has them; may be NULL */
-  struct removed_shard_erasures of_deployment; /* in: those of them that apply are added to `erasures` */
-  struct concurrent_erasures *concurrent;      /* in and out: more of them; may be NULL */
-  struct reapplied_erasures erased;            /* out */
-  struct buf unapplied;                        /* in: struct erasure_name; out: those that the directory lacks */
-  struct buf prepared;                         /* out: the dw_token of each prepared transaction; the caller frees it */
-  struct hash128 cluster;                      /* out, like the next two fields */
+  struct concurrent_erasures *concurrent; /* in and out: more of them; may be NULL */
+  struct reapplied_erasures erased;       /* out */
+  struct buf unapplied;                   /* in: struct erasure_name; out: those that the directory lacks */
+  struct buf prepared;                    /* out: the dw_token of each prepared transaction; the caller frees it */
+  struct hash128 cluster;                 /* out, like the next two fields */
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */
+  /* in: is called before the erasures are applied, and may add to them and to `unapplied`; may be NULL. It gets the
+   * restored data to read, or NULL if the cluster had never been a shard. */
+  int (*add_erasures)(void *arg, dw_engine *shard, struct restore_dir_end *);
+  void *arg;
 };
 int restore_dir_finish(struct restore_dir *, struct restore_dir_end *);
 

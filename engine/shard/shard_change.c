@@ -97,14 +97,45 @@ static bool is_repeatable(const struct shard_step *step) {
   return is_news ? !step->force : step->kind == SHARD_RESOLVE || step->kind == SHARD_CLEANED;
 }
 
-/* A removed shard's name can be used again, so the map alone would forget the cluster. A new shard learns of earlier
+/* The cluster that an entry named before a step. */
+struct holder {
+  struct hash128 cluster;
+  bool is_present;  /* the entry existed, and was not removed */
+  bool was_removed; /* also true for all entries of a cluster that was not a shard */
+};
+
+static struct holder holder_of(const struct shard_map *m, unsigned i) {
+  const struct shard_entry *entry = &m->shards[i];
+  return (struct holder){entry->history.cluster_id, i < m->count && !entry->is_removed, !m->count || entry->is_removed};
+}
+
+static int note_replacement(struct write_view *v, const struct shard_map *m, const struct shard_entry *now,
+                            const struct hash128 *cluster, dw_batch *out) {
+  const struct hash128 id = erasure_replacement_id(*cluster);
+  if (hash128_eq(cluster, &now->history.cluster_id)) return DW_OK;
+  return inherited_note_departure(v, out, &id, &m->deployment, now->incarnation);
+}
+
+/* A name can go to another cluster, so the map alone would forget the earlier one. A new shard learns of earlier
  * removals from its first move, which also tells it their times. */
-static int note_removals(struct write_view *v, const struct shard_map *m, const bool was_removed[MAX_SHARDS],
-                         dw_batch *out) {
+static int note_removals(struct write_view *v, const struct shard_step *step, const struct shard_map *m,
+                         const struct holder before[MAX_SHARDS], dw_batch *out) {
+  const struct hash128 own = engine_cluster_id(write_view_engine(v));
   int rc = DW_OK;
-  for (unsigned i = 0; rc == DW_OK && i < m->count; i++)
-    if (i != m->self && m->shards[i].is_removed && !was_removed[i])
-      rc = inherited_note_removal(v, out, &m->shards[i].history.cluster_id, &m->deployment);
+  for (unsigned i = 0; rc == DW_OK && i < m->count; i++) {
+    const struct shard_entry *now = &m->shards[i];
+    if (before[i].is_present && !hash128_eq(&before[i].cluster, &own))
+      rc = note_replacement(v, m, now, &before[i].cluster, out);
+    if (rc || before[i].was_removed || !now->is_removed || hash128_eq(&now->history.cluster_id, &own)) continue;
+    const struct hash128 id = erasure_id_with(now->history.cluster_id, REMOVAL_ID_SUFFIX);
+    const bool is_forced = now->history.gap_epoch == UINT64_MAX;
+    rc = inherited_note_departure(v, out, &id, &m->deployment, is_forced ? now->incarnation : 0);
+  }
+  /* An old backup does not know the cluster that has had its name since. */
+  for (size_t k = 0; rc == DW_OK && step->kind == SHARD_REPLACE && k < step->others_n; k++) {
+    const int i = shard_map_find(step->others[k], m->shards[m->self].name);
+    if (i >= 0) rc = note_replacement(v, m, &m->shards[m->self], &step->others[k]->shards[i].history.cluster_id, out);
+  }
   return rc;
 }
 
@@ -112,14 +143,14 @@ static int note_removals(struct write_view *v, const struct shard_map *m, const 
 int shard_decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct shard_step *step = arg;
   struct buf before = {0}, after = {0};
-  bool was_removed[MAX_SHARDS];
+  struct holder holders[MAX_SHARDS];
   struct shard_map *m;
   int rc = shard_map_in_log(v, &m);
   if (rc == DW_OK) rc = check_step(v, step, m);
   if (rc == DW_OK) rc = shard_map_encode(m, &before);
-  for (unsigned i = 0; rc == DW_OK && i < MAX_SHARDS; i++) was_removed[i] = !m->count || m->shards[i].is_removed;
+  for (unsigned i = 0; rc == DW_OK && i < MAX_SHARDS; i++) holders[i] = holder_of(m, i);
   if (rc == DW_OK) rc = shard_map_step(m, step, shard_own_history(write_view_engine(v)), write_view_lsn(v));
-  if (rc == DW_OK) rc = note_removals(v, m, was_removed, out);
+  if (rc == DW_OK) rc = note_removals(v, step, m, holders, out);
   if (rc == DW_OK) rc = shard_map_encode(m, &after);
   const bool is_same = slice_equal(buf_slice(&before), buf_slice(&after));
   if (rc == DW_OK && !(is_same && (is_repeatable(step) || !before.len))) rc = shard_map_put(v, m, out);

@@ -15,11 +15,11 @@
 #include "engine/restore/restore_dir.h"
 #include "engine/read/store_checksum.h"
 #include "replication/archive/backup/restore_nearest.h"
+#include "replication/archive/backup/restore_others.h"
 #include "replication/archive/backup/restore_range.h"
 #include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archive_keys.h"
 #include "replication/archive/log/reading/reader.h"
-#include "replication/archive/log/removed_shards.h"
 #include "replication/archive/log/unreadable.h"
 #include "wal/base/minmax.h"
 #include "wal/base/rfc3339.h"
@@ -306,24 +306,11 @@ static void say_prepared(struct run *r, const struct buf *ids) {
   if (count > named) say(r, "`dabbawal prepared list` shows the other %zu", count - named);
 }
 
-struct other_clusters {
-  struct run *run;
-  struct restore_dir_end *end;
-};
-
-/* Another cluster may be unrelated, or a copy for tests. So its erasures are only reported, unless the restored cluster
- * was removed from its deployment. */
-static int visit_other_cluster(void *arg, const struct hash128 *cluster) {
-  const struct other_clusters *x = arg;
-  struct run *r = x->run;
-  char id[33];
-  int rc = r->opt->rejoin ? DW_NOT_FOUND : removed_shard_find(r->bucket, cluster, &r->opt->cluster);
-  if (rc) return rc == DW_NOT_FOUND ? archive_erasures_list(r->bucket, cluster, &x->end->unapplied) : rc;
-  hash128_hex(cluster, id);
-  if (removed_shard_load(r->env, r->bucket, cluster, r->opt->key, &x->end->of_deployment))
-    say(r, "warning: cannot read the erasures of the shard with cluster id %s, so erased keys may be back: %s", id,
-        dw_error_keep().text);
-  return DW_OK;
+static int add_other_erasures(void *arg, dw_engine *shard, struct restore_dir_end *end) {
+  struct run *r = arg;
+  if (restore_others_check(r->env, r->bucket, r->opt, r->plan.stop_ns / NS_PER_MS, shard, end))
+    say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
+  return goes_on(r);
 }
 
 static int load_erasures(struct run *r, struct erasure_set *later, struct restore_dir_end *end) {
@@ -332,9 +319,8 @@ static int load_erasures(struct run *r, struct erasure_set *later, struct restor
   const int rc = archive_erasures_load(r->bucket, &o->cluster, r->keys, point, o->say, o->arg, later, end->concurrent,
                                        &end->unapplied);
   if (rc) return rc;
-  end->of_deployment = (struct removed_shard_erasures){.cluster = o->cluster, .point_ms = point.time_ms};
-  if (catalog_other_clusters(r->bucket, &o->cluster, visit_other_cluster, &(struct other_clusters){r, end}))
-    say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
+  end->add_erasures = add_other_erasures;
+  end->arg = r;
   return goes_on(r);
 }
 
@@ -343,8 +329,8 @@ static void say_unapplied(struct run *r, const struct buf *names) {
   const struct erasure_name *all = (const struct erasure_name *)(const void *)names->data;
   const char *of_other =
       r->report->features & BLOCK_FEATURE_SHARDING
-          ? "If that cluster is another shard, this one had its own parts of them. Erase the keys again only if a "
-            "restore had replaced this cluster by then"
+          ? "The archive does not show that this shard has had them too. Erase the keys again, unless that cluster is "
+            "unrelated or a copy for tests"
           : "If that cluster has had the same data, for example through a restore, erase the keys again";
   char cluster[33], id[33];
   for (size_t first = 0, end = 0, count = names->len / sizeof *all; first < count; first = end) {
@@ -385,7 +371,6 @@ static int finish(struct run *r) {
   if (rc == DW_OK) say_order(r, &end);
   if (rc == DW_OK) say_unapplied(r, &end.unapplied);
   if (rc == DW_OK) say_prepared(r, &end.prepared);
-  buf_free(&end.of_deployment.list);
   buf_free(&end.unapplied);
   buf_free(&end.prepared);
   buf_free(&erasures.bytes);

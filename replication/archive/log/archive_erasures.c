@@ -134,13 +134,18 @@ static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *clu
   return rc ? rc : put_object(bucket, record_name(cluster, &name), object.bytes, object.n);
 }
 
-/* Inherited records never change, so their number tells whether there are new ones. An unconfirmed shard may be a copy
- * for tests, whose erasures must not apply to the original's removed shards. */
+/* An unconfirmed shard, or a cluster that has left, may be a copy for tests. Its erasures must not apply to the
+ * original's removed shards. */
+static int add_inherited(dw_engine *e, struct erasure_set *set) {
+  return shard_in_use(e) && shard_is_confirmed(e) ? erasures_inherited(e, set) : DW_OK;
+}
+
+/* Inherited records never change, so their number tells whether there are new ones. */
 static int upload_inherited(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, size_t *uploaded) {
   struct erasure_page_header header = {0};
   struct erasure_set set = {0};
   struct buf page = {0};
-  int rc = shard_in_use(e) && shard_is_confirmed(e) ? erasures_inherited(e, &set) : DW_OK;
+  int rc = add_inherited(e, &set);
   const size_t count = erasure_set_count(&set);
   for (bool has_more = count && count != *uploaded; rc == DW_OK && has_more; has_more = header.cursor != 0) {
     rc = archive_erasures_export(e, header.cursor, &page);
@@ -207,7 +212,7 @@ int archive_erasures_export(dw_engine *e, uint64_t cursor, struct buf *page) {
   dw_lsn lsn = 0, purged_lsn = 0;
   size_t i = 0;
   int rc = erasures_changed(e, NULL, &lsn, &all);
-  if (rc == DW_OK) rc = erasures_inherited(e, &all);
+  if (rc == DW_OK) rc = add_inherited(e, &all);
   const struct archived_history history = current_history(e);
   const size_t count = erasure_set_count(&all);
   if (count) qsort(all.bytes.data, count, sizeof(struct erasure), by_cursor);

@@ -268,7 +268,8 @@ static void print_parts(const cJSON *r) {
     print_field(
         one, "shard", "  not checked: shard ",
         " was removed. Its backups may still hold the keys, and so may its disks unless 'dabbawal shard remove' "
-        "has reported their purge\n");
+        "has reported their purge. If it had an archive of its own, run 'dabbawal backup URL --from NODE' for that "
+        "archive now, so that its restores apply this erasure\n");
   }
   cJSON_ArrayForEach(one, field_list(r, "shards")) {
     putchar('\n');

@@ -214,6 +214,7 @@ static int judge(const struct check *k, struct progress_text *waiting) {
                     k->entry->name);
   printf("Shard %s is removed, and has purged its files. Take its addresses out of your clients, and stop its nodes.\n",
          k->entry->name);
+  puts("If it had an archive of its own, run dabbawal backup URL --from NODE for that archive after each erasure.");
   return EXIT_OK;
 }
 

@@ -1,18 +1,21 @@
-"""Tests that erasures reach the backups of removed shards.   usage: removed_backups_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+"""Tests that erasures reach the backups of removed and replaced shards.   usage: removed_backups_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan
 
 import itertools
 import json
+import pathlib
+import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Node, dabbawal, faked_clock, tool
 from processes import eventually
-from scenes import play
-from shard_cluster import Shards
+from scenes import play, says
+from shard_cluster import Shard, Shards
 
 KEYS = "erased", "rewritten", "kept"
+NOT_APPLIED, MAY_LACK = "not applied, so erased keys may be back", "--from NODE` with a node of a running shard, and restore again"
 
 
 class Deployment(Shards):
@@ -40,6 +43,27 @@ class Deployment(Shards):
         self.wait_for("shard", "remove", new.addresses, old.name)
         return new
 
+    def start_copy(self, shard, lsn):
+        """Returns an unconfirmed copy that uses the same archive."""
+        copy = Shard(shard.name, [Node(self.processes, f"copy-{next(self.numbers)}")])
+        self.restore(shard, lsn, copy.primary.dir)
+        copy.primary.start(*self.flags)
+        copy.id = copy.primary.status()["cluster_id"]
+        return copy
+
+    def confirmed_copy(self, shard, lsn, *words):
+        copy = self.start_copy(shard, lsn)
+        dabbawal("shard", "confirm", copy.addresses, *words)
+        return copy
+
+    def pair(self):
+        """Returns two shards, of which the second has all slots."""
+        a, b = self.cluster("a"), self.cluster("b")
+        dabbawal("shard", "init", a.addresses, "a")
+        dabbawal("shard", "add", a.addresses, "b", b.addresses)
+        dabbawal("shard", "move", a.addresses, "b", "0-16383")
+        return a, b
+
     def wait_for(self, *words):
         """A move pauses for some seconds after an erasure."""
         clock.skip(4)
@@ -51,11 +75,12 @@ class Deployment(Shards):
     def restore(self, shard, lsn, *words, url=None):
         return dabbawal("restore", url or self.url, *words, "--to-lsn", lsn, "--cluster", shard.id, "--key-file", "master.key")
 
-    def restored(self, shard, lsn, url=None):
-        """Returns the values of KEYS after a restore, which must print no warning."""
+    def restored(self, shard, lsn, *warnings, url=None):
+        """Returns the values of KEYS after a restore. It must print one warning with each of the texts, and no other."""
         node = Node(self.processes, f"restored-{next(self.numbers)}")
-        said = self.restore(shard, lsn, node.dir, url=url)
-        assert "warning" not in said, said
+        self.said = self.restore(shard, lsn, node.dir, url=url)
+        printed = [line for line in self.said.splitlines() if "warning" in line]
+        assert len(printed) == len(warnings) and all(text in line for text, line in zip(warnings, printed, strict=True)), self.said
         node.start("--key-file", "master.key")
         dabbawal("shard", "leave", node.address, "--force", code=None)
         values = [node.call("GET", key) for key in KEYS]
@@ -94,8 +119,11 @@ def erasures_outlast_their_shards_and_names(processes):
     third.call("DEL", "kept")
     shards.restore(first, before_removal, "--keys", "", "--into", third.addresses, url=separate)
     assert [third.call("GET", key) for key in ("erased", "kept")] == [None, "new"]
+    assert shards.restored(first, before_removal, MAY_LACK, url=separate) == ["new"] * 3
+    says(shards.said, f"`dabbawal backup {separate} --from NODE`")
     dabbawal("backup", separate, "--from", third.addresses)
-    assert shards.restored(first, before_removal, url=separate) == [None, "new", "new"]
+    says(dabbawal("erase", third.addresses, "kept"), "If it had an archive of its own, run 'dabbawal backup URL --from NODE'")
+    assert shards.restored(first, before_removal, "if there are any after 20", url=separate) == [None, "new", "new"]
     dabbawal("archive", "verify", shards.url, "--cluster", third.id, "--key-file", "master.key")
 
 
@@ -120,10 +148,7 @@ def a_cluster_keeps_the_keys_that_were_never_the_deployments(processes):
 
 def a_lost_shard_with_a_fast_clock_is_covered(processes):
     shards = Deployment(processes)
-    a, b = shards.cluster("a"), shards.cluster("b")
-    dabbawal("shard", "init", a.addresses, "a")
-    dabbawal("shard", "add", a.addresses, "b", b.addresses)
-    dabbawal("shard", "move", a.addresses, "b", "0-16383")
+    a, b = shards.pair()
     b.primary.env = faked_clock(FAKETIME="+1h")
     b.primary.restart()
     last = fill(b, "old")
@@ -134,4 +159,112 @@ def a_lost_shard_with_a_fast_clock_is_covered(processes):
     assert shards.restored(b, last) == [None, "old", "old"]
 
 
-play(erasures_outlast_their_shards_and_names, a_cluster_keeps_the_keys_that_were_never_the_deployments, a_lost_shard_with_a_fast_clock_is_covered)
+def erasures_reach_the_clusters_that_restores_have_replaced(processes):
+    shards = Deployment(processes)
+    a, first = shards.pair()
+    old = fill(first, "old")
+    first.primary.kill()
+    second = shards.confirmed_copy(first, old)
+    shards.erase(a, "rewritten")
+    new = fill(second, "new")
+    assert shards.restored(second, new) == ["new"] * 3
+    second.primary.kill()
+
+    third = shards.confirmed_copy(first, old)
+    assert [third.call("GET", key) for key in KEYS] == ["old", None, "old"]
+    shards.erase(a, "erased")
+    assert shards.restored(second, new) == [None, "new", "new"]
+    third.primary.kill()
+
+    first.primary.start()
+    first.await_status("the news of its replacement", lambda status: not status["confirmed"])
+    dabbawal("shard", "confirm", first.addresses)
+    assert shards.restored(first, fill(first, "returned"), *[NOT_APPLIED] * 3) == ["returned"] * 3
+    assert shards.restored(first, old) == [None, None, "old"]
+
+
+def a_copy_for_tests_erases_nothing_in_its_original(processes):
+    shards = Deployment(processes)
+    original = shards.cluster("a")
+    dabbawal("shard", "init", original.addresses, "a")
+    old = fill(original, "old")
+    original.primary.kill()
+    copy = shards.confirmed_copy(original, old, "--alone")
+    shards.erase(copy, "erased")
+    assert shards.restored(original, old) == [None, "old", "old"]
+    says(shards.said, f"cluster {copy.id} has taken over", "copy for tests")
+
+    original.primary.start()
+    original.call("SET", "goes", "on")
+    original.primary.await_archived()
+    assert shards.restored(original, old, MAY_LACK, NOT_APPLIED) == ["old"] * 3
+
+
+@clock.controlled()
+def a_name_is_reused_unnoticed_and_a_copy_is_backed_up(processes):
+    shards = Deployment(processes)
+    a, b = shards.pair()
+    old = fill(b, "old")
+    dabbawal("shard", "move", a.addresses, "a", "0-16383")
+    b.await_status("the cleanup", lambda status: not status["retained_slots"] and not status["garbage_slots"])
+    a.primary.kill()
+    b.call("DW.SHARD", "REMOVE")
+    heir = shards.cluster("heir")
+    heir.call("DW.SHARD", "JOIN", "b", heir.addresses, b.map())
+    b.primary.kill()
+    a.primary.start()
+    a.call("DW.SHARD", "LEARN", heir.map())
+    shards.erase(a, "erased")
+    assert shards.restored(b, old) == [None, "old", "old"]
+
+    heir.call("DW.SHARD", "REMOVE")
+    a.call("DW.SHARD", "LEARN", heir.map())
+    copy = shards.start_copy(a, a.primary.await_archived())
+    for step in "unconfirmed", "ordinary":
+        dabbawal("backup", shards.url, "--from", copy.addresses, "--one-shard")
+        assert not list(pathlib.Path("shared", copy.id, "erasures").glob("*" + b"removed.".hex())), step
+        dabbawal("shard", "leave", copy.addresses, "--force", code=None)
+    assert len(list(pathlib.Path("shared", a.id, "erasures").glob("*" + b"removed.".hex()))) == 2
+
+
+@clock.controlled()
+def the_parts_that_a_shard_lacks_are_reported(processes):
+    shards = Deployment(processes)
+    a, b = shards.pair()
+    shards.erase(a, "rewritten")
+    last = fill(b, "old")
+    assert shards.restored(b, last) == ["old"] * 3
+    stale = shards.start_copy(b, last)
+    b.primary.kill()
+    shutil.copytree(f"shared/{b.id}", "before")
+    b.primary.start()
+    shards.erase(a, "erased")
+    b.primary.kill()
+    pathlib.Path("shared", b.id).rename("after")
+    pathlib.Path("before").rename(f"shared/{b.id}")
+    assert shards.restored(b, last, f"1 erasure of cluster {a.id}") == ["old"] * 3
+
+    shutil.copytree("after", f"shared/{b.id}", dirs_exist_ok=True)
+    clock.skip(120)
+    dabbawal("shard", "confirm", stale.addresses)
+    assert shards.restored(stale, stale.primary.await_archived(), f"1 erasure of cluster {b.id}") == ["old"] * 3
+
+
+@clock.controlled()
+def an_archive_of_its_own_says_what_it_may_lack(processes):
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    last = fill(a, "old")
+
+    def restore(directory):
+        return dabbawal("restore", shards.archive_url("a"), directory, "--to-lsn", last)
+
+    command = f"`dabbawal backup {shards.archive_url('a')} --from NODE`"
+    says(restore("lost-or-removed-by-force"), "warning: if this shard has been removed or replaced", command)
+    says(dabbawal("shard", "remove", b.addresses, "a"), "dabbawal backup URL --from NODE")
+    says(restore("removed"), "warning: because this shard has been removed or replaced", command)
+
+
+play(erasures_outlast_their_shards_and_names, a_cluster_keeps_the_keys_that_were_never_the_deployments, a_lost_shard_with_a_fast_clock_is_covered,
+     erasures_reach_the_clusters_that_restores_have_replaced, a_copy_for_tests_erases_nothing_in_its_original,
+     a_name_is_reused_unnoticed_and_a_copy_is_backed_up, the_parts_that_a_shard_lacks_are_reported, an_archive_of_its_own_says_what_it_may_lack)
