@@ -125,7 +125,9 @@ static int clean_if_due(struct cleanup *c) {
   if (began_ns < x->clean_ns) return DW_OK;
   const int rc = carry_out(c, ERASURE_CLEAN);
   const uint64_t now_ns = engine_mono_ns(c->e);
-  if (rc || c->waiting.text[0]) x->clean_ns = now_ns + greatest(1000 * MS, (now_ns - began_ns) * CLEAN_IDLE_FACTOR);
+  const uint64_t work_ns = least(now_ns - began_ns, x->pass_ns); /* a single long pass may only have stalled */
+  if (erasure_set_count(c->set)) x->pass_ns = now_ns - began_ns;
+  if (rc || c->waiting.text[0]) x->clean_ns = now_ns + greatest(1000 * MS, work_ns * CLEAN_IDLE_FACTOR);
   publish(x, &x->cleaning, &c->waiting);
   return rc;
 }
