@@ -56,7 +56,7 @@ struct erasures {
   struct purge purge;
   dw_lsn seen_lsn; /* summary.changed_lsn at the last run */
   uint64_t due_ns, changed_ns, commit_ns, clean_ns;
-  uint64_t pass_ns; /* the length of the last cleaning pass */
+  uint64_t pass_ns;       /* the length of the last cleaning pass */
   uint64_t checked_epoch; /* in which it has looked for missed replies */
 };
 

@@ -111,9 +111,8 @@ static struct holder holder_of(const struct shard_map *m, unsigned i) {
 
 static int note_replacement(struct write_view *v, const struct shard_map *m, const struct shard_entry *now,
                             const struct hash128 *cluster, dw_batch *out) {
-  const struct hash128 id = erasure_replacement_id(*cluster);
   if (hash128_eq(cluster, &now->history.cluster_id)) return DW_OK;
-  return inherited_note_departure(v, out, &id, &m->deployment, now->incarnation);
+  return inherited_note_departure(v, out, DEPARTURE_REPLACED, cluster, &m->deployment, now->incarnation);
 }
 
 /* A name can go to another cluster, so the map alone would forget the earlier one. A new shard learns of earlier
@@ -127,9 +126,9 @@ static int note_removals(struct write_view *v, const struct shard_step *step, co
     if (before[i].is_present && !hash128_eq(&before[i].cluster, &own))
       rc = note_replacement(v, m, now, &before[i].cluster, out);
     if (rc || before[i].was_removed || !now->is_removed || hash128_eq(&now->history.cluster_id, &own)) continue;
-    const struct hash128 id = erasure_id_with(now->history.cluster_id, REMOVAL_ID_SUFFIX);
     const bool is_forced = now->history.gap_epoch == UINT64_MAX;
-    rc = inherited_note_departure(v, out, &id, &m->deployment, is_forced ? now->incarnation : 0);
+    rc = inherited_note_departure(v, out, DEPARTURE_REMOVED, &now->history.cluster_id, &m->deployment,
+                                  is_forced ? now->incarnation : 0);
   }
   /* An old backup does not know the cluster that has had its name since. */
   for (size_t k = 0; rc == DW_OK && step->kind == SHARD_REPLACE && k < step->others_n; k++) {

@@ -6,7 +6,9 @@
 
 #include "engine/collections/collection.h"
 #include "engine/conditional/conditional_write.h"
-#include "engine/erasure/record.h"
+#include "wal/base/hash.h"
+
+struct erasure;
 
 /* On the source. Appends the put for the target, if the record is one to pass on. Pure. Errors: DW_CORRUPT,
  * DW_UNSUPPORTED, DW_NO_MEMORY. */
@@ -14,6 +16,7 @@ int inherited_export(struct slice key, struct slice value, dw_batch *out);
 /* On the target. Returns true if inherited_export could have made this put. Pure. */
 bool inherited_is_valid(struct slice key, struct slice value);
 
+enum departure_kind { DEPARTURE_REMOVED, DEPARTURE_REPLACED };
 /* The record of a cluster that has lost its place in a deployment. */
 struct shard_departure {
   struct hash128 deployment;
@@ -24,7 +27,7 @@ struct shard_departure inherited_departure_of(const struct erasure *); /* its id
 
 /* These two are for decide functions, and do nothing if the cluster has the record. Errors: those of write_view_get. */
 int inherited_adopt(struct write_view *, dw_batch *out, struct slice key, struct slice value);
-int inherited_note_departure(struct write_view *, dw_batch *out, const struct hash128 *id,
+int inherited_note_departure(struct write_view *, dw_batch *out, enum departure_kind, const struct hash128 *cluster,
                              const struct hash128 *deployment, uint32_t incarnation);
 
 #endif

@@ -37,16 +37,17 @@ int inherited_adopt(struct write_view *v, dw_batch *out, struct slice key, struc
   return rc == DW_NOT_FOUND ? batch_put_in(out, NS_ERASURES, key.data, key.n, value.data, value.n) : rc;
 }
 
-int inherited_note_departure(struct write_view *v, dw_batch *out, const struct hash128 *id,
-                             const struct hash128 *deployment, uint32_t incarnation) {
+int inherited_note_departure(struct write_view *v, dw_batch *out, enum departure_kind kind,
+                             const struct hash128 *cluster, const struct hash128 *deployment, uint32_t incarnation) {
   uint8_t key[ERASURE_KEY_BYTES], bytes[ERASURE_RECORD_MAX_BYTES];
   struct env *env = engine_env(write_view_engine(v));
-  struct erasure r = {.id = *id,
+  struct erasure r = {.id = kind == DEPARTURE_REPLACED ? erasure_replacement_id(*cluster)
+                                                       : erasure_id_with(*cluster, REMOVAL_ID_SUFFIX),
                       .keys = incarnation,
                       .requested_ms = env->ops->wall_ns(env) / NS_PER_MS,
                       .recorded_ms = write_view_now_ms(v)};
   memcpy(r.secret, deployment->b, sizeof deployment->b);
-  return inherited_adopt(v, out, erasure_key(RECORD_INHERITED, id, key),
+  return inherited_adopt(v, out, erasure_key(RECORD_INHERITED, &r.id, key),
                          (struct slice){bytes, erasure_encode(&r, bytes)});
 }
 

@@ -7,7 +7,7 @@
 
 #include "engine/shard/shard.h"
 #include "replication/archive/log/catalog.h"
-#include "replication/archive/backup/removed_shards.h"
+#include "replication/archive/log/removed_shards.h"
 #include "wal/base/minmax.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/service/clock.h"
@@ -25,6 +25,9 @@ struct cluster {
   bool is_doubtful;  /* it may be a copy for tests */
   bool is_successor; /* it has recorded `departure` for the restored data */
   struct shard_departure departure;
+  /* These two are set only for members. */
+  bool has_log;    /* it has archived its log here, and not only base backups */
+  uint64_t end_ms; /* the time of its last commit in that log, or else in those backups */
 };
 
 struct survey {
@@ -99,6 +102,19 @@ static bool has_record_of_deployment(const struct survey *s, const struct cluste
   return false;
 }
 
+static int read_end(struct bucket *bucket, struct cluster *c) {
+  struct catalog log = {0};
+  struct bases bases = {0};
+  int rc = catalog_load(&log, bucket, &c->archived.id, CATALOG_RECENT);
+  c->has_log = log.run_count != 0;
+  if (rc == DW_OK && !c->has_log) rc = bases_list(bucket, &c->archived.id, NULL, NULL, &bases);
+  for (size_t i = 0; i < log.run_count; i++) c->end_ms = greatest(c->end_ms, log.runs[i].last_ns / NS_PER_MS);
+  for (size_t i = 0; i < bases.count; i++) c->end_ms = greatest(c->end_ms, bases.all[i].time_ns / NS_PER_MS);
+  bases_free(&bases);
+  catalog_free(&log);
+  return rc;
+}
+
 static int read_cluster(struct survey *s, struct cluster *c) {
   struct archived_cluster *a = &c->archived;
   char id[33];
@@ -114,7 +130,7 @@ static int read_cluster(struct survey *s, struct cluster *c) {
       c->is_known || has_record_of_deployment(s, c) || archived_cluster_lists_departure(&s->all->archived, &a->id);
   c->is_successor = c != s->all && removed_shard_departure(&a->records, &s->opt->cluster, &c->departure) &&
                     hash128_eq(&c->departure.deployment, &s->deployment);
-  return c->is_member ? archived_cluster_read_end(s->bucket, a) : DW_OK;
+  return c->is_member ? read_end(s->bucket, c) : DW_OK;
 }
 
 /* ---- copies for tests ------------------------------------------------------------------------------ */
@@ -135,7 +151,7 @@ static bool may_be_copy(struct survey *s, const struct cluster *c) {
   EACH_CLUSTER(original, s) {
     if (!c->is_known && original->is_member &&
         removed_shard_departure(&c->archived.records, &original->archived.id, &d) && d.incarnation &&
-        original->archived.end_ms > d.wall_ms && !is_witnessed(s, original, d.wall_ms))
+        original->end_ms > d.wall_ms && !is_witnessed(s, original, d.wall_ms))
       return true;
   }
   return false;
@@ -236,7 +252,7 @@ static bool is_covered(const struct survey *s, const struct cluster *c, const st
   const struct archived_cluster *own = &s->all->archived;
   const struct hash128 copy = erasure_id_with(r->id, INHERITED_ID_SUFFIX);
   if (erasure_set_find(&own->records, &copy)) return true;
-  return c->is_member && !may_be_original(s, c) && (has_all_parts || r->requested_ms + SAME_TIME_MS < own->end_ms);
+  return c->is_member && !may_be_original(s, c) && (has_all_parts || r->requested_ms + SAME_TIME_MS < s->all->end_ms);
 }
 
 static bool is_foreign_erasure(const struct survey *s, const struct erasure *r) {
@@ -248,7 +264,7 @@ static int sort_erasures(struct survey *s, const struct cluster *c, struct buf *
   const bool is_back = c->is_successor && has_returned(s, &c->departure);
   const bool has_all_parts = c->is_member && has_purged_since(s);
   /* Only the clocks show that an erasure follows the data of a cluster that has returned, so this leaves a margin. */
-  const uint64_t first_ms = !is_back ? 0 : has_all_parts ? s->point_ms : s->all->archived.end_ms + SAME_TIME_MS;
+  const uint64_t first_ms = !is_back ? 0 : has_all_parts ? s->point_ms : s->all->end_ms + SAME_TIME_MS;
   struct buf parts = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&c->archived.records); i++) {
@@ -314,7 +330,7 @@ static bool is_archiving(struct survey *s, const struct cluster *c) {
     if (other->is_member && !other->is_doubtful && archived_cluster_lists_departure(&other->archived, &c->archived.id))
       return false;
   }
-  return c->archived.has_log && !lists_purge(c);
+  return c->has_log && !lists_purge(c);
 }
 
 static void warn_if_incomplete(struct survey *s) {
@@ -328,7 +344,7 @@ static void warn_if_incomplete(struct survey *s) {
   EACH_OTHER(c, s) {
     if (c->is_doubtful || !(has_departed ? c->is_successor : c->is_member)) continue;
     if (is_archiving(s, c)) return;
-    end_ms = greatest(end_ms, c->archived.end_ms);
+    end_ms = greatest(end_ms, c->end_ms);
   }
   say(s,
       "warning: %s, erased keys may be back. No other running shard is known to archive here, so the archive lacks the "

@@ -13,7 +13,7 @@
 #include "engine/shard/shard.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/archive/log/archive_erasures.h"
-#include "replication/archive/backup/removed_shards.h"
+#include "replication/archive/log/removed_shards.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/status/erasure_status.h"
 #include "replication/util/json.h"

@@ -1,10 +1,6 @@
 /* See removed_shards.h. */
-#include "replication/archive/backup/removed_shards.h"
+#include "replication/archive/log/removed_shards.h"
 
-#include "replication/archive/backup/backup_list.h"
-#include "replication/archive/log/catalog.h"
-#include "wal/base/minmax.h"
-#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 struct departure_ids {
@@ -62,19 +58,6 @@ int archived_cluster_read_records(struct env *env, struct bucket *bucket, const 
   if (rc == DW_OK) rc = read_records(bucket, ring, c);
   erasure_set_sort_by_id(&c->records);
   key_ring_close(ring);
-  return rc;
-}
-
-int archived_cluster_read_end(struct bucket *bucket, struct archived_cluster *c) {
-  struct catalog log = {0};
-  struct bases bases = {0};
-  int rc = catalog_load(&log, bucket, &c->id, CATALOG_RECENT);
-  c->has_log = log.run_count != 0;
-  if (rc == DW_OK && !c->has_log) rc = bases_list(bucket, &c->id, NULL, NULL, &bases);
-  for (size_t i = 0; i < log.run_count; i++) c->end_ms = greatest(c->end_ms, log.runs[i].last_ns / NS_PER_MS);
-  for (size_t i = 0; i < bases.count; i++) c->end_ms = greatest(c->end_ms, bases.all[i].time_ns / NS_PER_MS);
-  bases_free(&bases);
-  catalog_free(&log);
   return rc;
 }
 

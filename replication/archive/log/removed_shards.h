@@ -1,7 +1,7 @@
 /* Reads what an archive tells about the shards of a deployment. See "Removed shards" in engine/shard/POLICY.md. The
  * calls that take a bucket block, and may return its errors. */
-#ifndef DW_ARCHIVE_BACKUP_REMOVED_SHARDS_H
-#define DW_ARCHIVE_BACKUP_REMOVED_SHARDS_H
+#ifndef DW_ARCHIVE_LOG_REMOVED_SHARDS_H
+#define DW_ARCHIVE_LOG_REMOVED_SHARDS_H
 
 #include "engine/erasure/interface/inherited.h"
 #include "replication/archive/log/archive_erasures.h"
@@ -14,13 +14,10 @@ struct archived_cluster {
   struct hash128 id;
   struct buf names;           /* a struct erasure_name for each of its records; see archive_erasures_list_all */
   struct erasure_set records; /* those that could be read, sorted by id */
-  bool has_log;               /* it has archived its log here, and not only base backups */
-  uint64_t end_ms;            /* the time of its last commit in that log, or else in those backups */
 };
 /* Reads the records that `names` lists. It goes on after one that it cannot read, and then returns that error of
  * archive_erasures_read. */
 int archived_cluster_read_records(struct env *, struct bucket *, const struct key_source *, struct archived_cluster *);
-int archived_cluster_read_end(struct bucket *, struct archived_cluster *); /* sets has_log and end_ms */
 void archived_cluster_free(struct archived_cluster *);
 
 /* Returns true if `names` has the removal or the replacement of the other cluster. */
