@@ -1,23 +1,47 @@
 /* See removed_shards.h. */
 #include "replication/archive/log/removed_shards.h"
 
-#include "engine/erasure/erasure.h"
 #include "wal/base/status.h"
 
-int removed_shard_find(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *removed) {
-  const struct hash128 id = erasure_id_with(*removed, REMOVAL_ID_SUFFIX);
-  return archive_erasures_find(bucket, cluster, &id);
+struct departure_ids {
+  struct hash128 removal, replacement;
+};
+
+static struct departure_ids ids_of(const struct hash128 *cluster) {
+  return (struct departure_ids){erasure_id_with(*cluster, REMOVAL_ID_SUFFIX), erasure_replacement_id(*cluster)};
 }
 
-static int load_records(struct bucket *bucket, const struct key_ring *ring, const struct buf *names,
-                        struct removed_shard_erasure *one, struct buf *list) {
-  const struct erasure_name *name = (const struct erasure_name *)(const void *)names->data;
+int removed_shard_find(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *removed) {
+  const struct departure_ids ids = ids_of(removed);
+  const int rc = archive_erasures_find(bucket, cluster, &ids.removal);
+  return rc == DW_NOT_FOUND ? archive_erasures_find(bucket, cluster, &ids.replacement) : rc;
+}
+
+bool archived_cluster_lists_departure(const struct archived_cluster *c, const struct hash128 *other) {
+  const struct departure_ids ids = ids_of(other);
+  const struct erasure_name *name = (const struct erasure_name *)(const void *)c->names.data;
+  for (size_t left = c->names.len / sizeof *name; left; left--, name++)
+    if (hash128_eq(&name->id, &ids.removal) || hash128_eq(&name->id, &ids.replacement)) return true;
+  return false;
+}
+
+bool removed_shard_departure(const struct erasure_set *set, const struct hash128 *cluster,
+                             struct shard_departure *out) {
+  const struct departure_ids ids = ids_of(cluster);
+  const struct erasure *first = erasure_set_find(set, &ids.removal), *other = erasure_set_find(set, &ids.replacement);
+  if (!first || (other && other->recorded_ms < first->recorded_ms)) first = other;
+  if (first) *out = inherited_departure_of(first);
+  return first != NULL;
+}
+
+static int read_records(struct bucket *bucket, const struct key_ring *ring, struct archived_cluster *c) {
+  const struct erasure_name *name = (const struct erasure_name *)(const void *)c->names.data;
   struct dw_message why = {0};
   int failure = DW_OK;
-  for (size_t left = names->len / sizeof *name; left; left--, name++) {
-    if (erasure_id_is_purge(&name->id) || erasure_id_ends(&name->id, REMOVAL_ID_SUFFIX)) continue;
-    int rc = archive_erasures_read(bucket, name, ring, &one->record, &(struct archived_history){0});
-    if (rc == DW_OK) rc = buf_append(list, one, sizeof *one);
+  for (size_t left = c->names.len / sizeof *name; left; left--, name++) {
+    struct erasure r;
+    int rc = archive_erasures_read(bucket, name, ring, &r, &(struct archived_history){0});
+    if (rc == DW_OK) rc = erasure_set_add(&c->records, &r);
     if (rc && rc != DW_CORRUPT && rc != DW_BAD_KEY && rc != DW_UNSUPPORTED) return rc;
     if (rc) failure = rc, why = dw_error_keep();
   }
@@ -25,20 +49,19 @@ static int load_records(struct bucket *bucket, const struct key_ring *ring, cons
 }
 
 /* Each shard has its own data keys. */
-int removed_shard_load(struct env *env, struct bucket *bucket, const struct hash128 *cluster,
-                       const struct key_source *source, struct removed_shard_erasures *x) {
-  const struct erasure_name removal = {*cluster, erasure_id_with(x->cluster, REMOVAL_ID_SUFFIX)};
-  struct removed_shard_erasure one = {0};
+int archived_cluster_read_records(struct env *env, struct bucket *bucket, const struct key_source *source,
+                                  struct archived_cluster *c) {
   struct key_ring *ring = NULL;
-  struct buf names = {0};
+  if (!c->names.len) return DW_OK;
   int rc = key_ring_open(env, NULL, false, source, &ring);
-  if (rc == DW_OK) rc = archive_keys_load(bucket, cluster, ring);
-  if (rc == DW_OK) rc = archive_erasures_read(bucket, &removal, ring, &one.record, &(struct archived_history){0});
-  memcpy(one.deployment.b, one.record.secret, sizeof one.deployment.b);
-  one.removed_ms = one.record.recorded_ms;
-  if (rc == DW_OK) rc = archive_erasures_list_all(bucket, cluster, &names);
-  if (rc == DW_OK) rc = load_records(bucket, ring, &names, &one, &x->list);
-  buf_free(&names);
+  if (rc == DW_OK) rc = archive_keys_load(bucket, &c->id, ring);
+  if (rc == DW_OK) rc = read_records(bucket, ring, c);
+  erasure_set_sort_by_id(&c->records);
   key_ring_close(ring);
   return rc;
+}
+
+void archived_cluster_free(struct archived_cluster *c) {
+  buf_free(&c->names);
+  buf_free(&c->records.bytes);
 }
