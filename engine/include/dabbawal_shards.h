@@ -57,7 +57,8 @@ typedef struct {
   uint64_t primary_node, epoch; /* 0 until it has answered */
   uint64_t unreachable_ms;
   uint64_t unarchived_ms; /* for how long its archive has lacked the slots that it has gained */
-  uint64_t reserved[4];
+  int awaited;            /* this node is `waiting`, and has no valid answer from this shard */
+  uint64_t reserved[3];
 } dw_shard;
 
 /* Copies at most `cap` shards, and sets *count to the number of all, which is 0 if the cluster is not a shard. `out`

@@ -179,9 +179,7 @@ enum removed_polls peer_removed_polls(const struct shard_entry *entry, const str
 bool peer_has_old_entry(const struct shard_map *m, const struct shard_map *other) {
   const struct shard_entry *own = &m->shards[m->self];
   const int i = shard_map_find(other, own->name);
-  if (i < 0 || i == other->self || other->shards[i].is_removed || !other->is_confirmed) return false;
-  return shard_map_knows(other, own) ? other->shards[i].revision < own->revision
-                                     : other->shards[i].incarnation < own->incarnation;
+  return other->is_confirmed && shard_map_knows(other, own) && other->shards[i].revision < own->revision;
 }
 
 static bool is_member_address(const dw_status *s, const char *address) {

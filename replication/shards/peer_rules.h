@@ -29,8 +29,8 @@ enum removed_polls { POLL_USUALLY, POLL_SLOWLY, POLL_NO_MORE };
 enum removed_polls peer_removed_polls(const struct shard_entry *, const struct poll_result *, size_t count,
                                       uint64_t unreachable_ms);
 
-/* Returns true if another shard's map has an earlier version of this shard's entry. That shard may then be polling
- * the wrong addresses. A map without the entry does not count, because only `dabbawal shard add` introduces a shard. */
+/* Returns true if another shard's map has an earlier revision of this shard's entry. That shard may then be polling
+ * the wrong addresses. Another incarnation does not count, because only an operator may give a name to a cluster. */
 bool peer_has_old_entry(const struct shard_map *own, const struct shard_map *other);
 
 /* Returns true if the entry lists exactly the Redis addresses of the connected nodes. */

@@ -93,7 +93,9 @@ static void describe_shard(dw_engine *e, const struct shard_map *map, size_t ind
                     .confirmed = index == map->self ? shard_is_confirmed(e) : !entry->is_pending,
                     .followers = view.follower_count,
                     .primary_node = view.primary.id,
-                    .epoch = view.epoch};
+                    .epoch = view.epoch,
+                    .awaited = shard_is_waiting(e) && shard_map_is_other(map, (unsigned)index) &&
+                               !shard_has_answered(e, (unsigned)index)};
   memcpy(out->name, entry->name, sizeof entry->name);
   text_clean(out->primary, sizeof out->primary, view.primary.address);
   text_clean(out->error, sizeof out->error, view.error);

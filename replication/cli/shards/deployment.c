@@ -253,6 +253,16 @@ unsigned deployment_slots(const struct deployment *d, size_t shard, struct slot_
   return slot_set_count(&slots);
 }
 
+const struct shard_entry *deployment_rival(const struct deployment *d, const struct deployed_shard *s) {
+  const struct shard_entry *own = &s->map->shards[s->map->self];
+  for (const struct deployed_shard *other = d->shards; other < d->shards + d->count; other++) {
+    const int i = other->is_confirmed ? shard_map_find(other->map, own->name) : -1;
+    const struct shard_entry *theirs = i >= 0 ? &other->map->shards[i] : NULL;
+    if (theirs && !theirs->is_removed && !shard_history_equal(theirs->history, own->history)) return theirs;
+  }
+  return NULL;
+}
+
 int deployment_check_reachable(const struct deployment *d) {
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
     if (!s->map) return dw_fail_again(s->error.rc ? s->error.rc : DW_IO, &s->error);
@@ -265,7 +275,12 @@ int shard_fail_unconfirmed(const char *name, const char *address) {
 
 int deployment_check_named(const struct deployment *d) {
   const struct deployed_shard *s = &d->shards[d->named];
-  return !s->map || s->is_confirmed || s->entry.is_removed ? DW_OK : shard_fail_unconfirmed(s->entry.name, s->primary);
+  if (!s->map || s->entry.is_removed) return DW_OK;
+  if (!s->is_confirmed) return shard_fail_unconfirmed(s->entry.name, s->primary);
+  const struct shard_entry *rival = deployment_rival(d, s);
+  return rival ? dw_fail(DW_INVALID, "the other shards know the cluster at %s as shard %s, and not the one at %s",
+                         rival->addresses, rival->name, s->primary)
+               : DW_OK;
 }
 
 int deployment_check_confirmed(const struct deployment *d) {

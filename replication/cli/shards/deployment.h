@@ -43,9 +43,14 @@ struct deployed_shard *deployment_find(struct deployment *, const char *name); /
  */
 unsigned deployment_slots(const struct deployment *, size_t shard, struct slot_set *out);
 
+/* Returns the entry of another cluster that a confirmed shard has under this reachable shard's name, or NULL. Either
+ * may have the higher incarnation, because a restore of all shards forgets the later ones. */
+const struct shard_entry *deployment_rival(const struct deployment *, const struct deployed_shard *);
+
 /* These return DW_OK, or an error whose message names the shard or the slots. */
 int shard_fail_unconfirmed(const char *name, const char *address); /* DW_INVALID */
-/* Refuses an unconfirmed first node. It may be a copy for tests, whose map leads to the shards of the original. */
+/* Refuses a first node that is unconfirmed or has a rival. It may be a copy for tests or an old cluster, whose map
+ * leads to the shards of the real one. */
 int deployment_check_named(const struct deployment *);
 int deployment_check_reachable(const struct deployment *); /* the error of the first unreachable shard */
 int deployment_check_confirmed(const struct deployment *); /* also requires that all are confirmed (DW_INVALID) */

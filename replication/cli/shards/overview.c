@@ -62,12 +62,15 @@ static void slots_of(const struct deployment *d, const struct deployed_shard *s,
 static bool add_reported(cJSON *o, cJSON *status) {
   cJSON *move = cJSON_DetachItemFromObject(status, "move");
   cJSON *unreached = cJSON_AddArrayToObject(o, "cannot_reach");
+  cJSON *awaited = cJSON_AddArrayToObject(o, "waits_for");
   const cJSON *view;
-  bool ok = unreached && (move ? cJSON_AddItemToObject(o, "move", move) : json_null(o, "move"));
+  bool ok = unreached && awaited && (move ? cJSON_AddItemToObject(o, "move", move) : json_null(o, "move"));
   if (!ok) cJSON_Delete(move);
   const double excess = field_number(status, "excess_slots");
   ok = ok && cJSON_AddNumberToObject(o, "excess_slots", excess > 0 ? excess : 0);
   cJSON_ArrayForEach(view, field_list(status, "shards")) {
+    if (field_true(view, "awaited"))
+      ok = ok && cJSON_AddItemToArray(awaited, cJSON_CreateString(field_text(view, "name")));
     if (!field_false(view, "reachable")) continue;
     cJSON *one = json_append_object(unreached);
     ok = ok && json_text(one, "name", field_text(view, "name")) && json_text(one, "error", field_text(view, "error"));
@@ -145,9 +148,11 @@ static void print_shard(const cJSON *all, const cJSON *s) {
     printf("  it was restored, copied, promoted by force or replaced; see dabbawal shard confirm %s --dry-run\n",
            field_text(s, "primary"));
   if (field_is(s, "state", "waiting"))
-    printf("  it has restarted, and serves no keys until the other shards have answered\n"
-           "  start them with their followers, or see dabbawal shard serve %s --dry-run\n",
-           field_text(s, "primary"));
+    printf("  it has restarted, and serves no keys until the other shards have answered; see dabbawal shard serve "
+           "--help\n");
+  cJSON_ArrayForEach(other, field_list(s, "waits_for")) {
+    printf("  it waits until it reaches a primary of shard %s that has its followers\n", other->valuestring);
+  }
   if (field_number(s, "excess_slots") > 0)
     printf("  CRITICAL: it sees that two shards serve at least %.0f of the slots; see dabbawal doctor %s\n",
            field_number(s, "excess_slots"), field_text(s, "primary"));
@@ -168,6 +173,7 @@ static void print_shard(const cJSON *all, const cJSON *s) {
 static void print_all(const struct cli_call *c, const struct deployment *d, const cJSON *all) {
   const cJSON *one, *differences = field_list(all, "differences");
   if (d->named >= d->count) printf("%s belongs to the removed shard %s.\n", c->word[0], d->shards[d->named].entry.name);
+  if (d->shards[d->named].is_confirmed && deployment_check_named(d)) printf("CRITICAL: %s.\n", dw_last_error());
   cJSON_ArrayForEach(one, field_list(all, "shards")) print_shard(all, one);
   if (*field_text(all, "slots_without_owner"))
     printf("\nNo shard serves %s; see dabbawal shard claim --help\n", describe_field(all, "slots_without_owner").text);

@@ -113,6 +113,17 @@ static int check_stopped(const struct cli_call *c, const struct deployed_shard *
                   old.running[0] ? "promote it with dabbawal promote" : "restart it");
 }
 
+static int check_named(const struct cli_call *c, const struct deployment *d, const struct deployed_shard *s) {
+  const struct shard_entry *rival = deployment_rival(d, s);
+  if (!shard_flag.replace_running && !s->is_confirmed && check_stopped(c, s)) return EXIT_RUNTIME;
+  if (!shard_flag.replace_running && rival && !shard_history_equal(rival->history, s->entry.history)) {
+    struct deployed_shard with_rival = *s;
+    with_rival.entry = *rival;
+    if (check_stopped(c, &with_rival)) return EXIT_RUNTIME;
+  }
+  return s->is_confirmed || shard_flag.ignore_erasures ? EXIT_OK : shard_check_erasures(c, d, s);
+}
+
 static int check_confirmation(const struct cli_call *c, const struct deployment *d) {
   bool gains_slots = false;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count + d->removed; s++) {
@@ -122,7 +133,7 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
       return cli_fail(c->name, EXIT_RUNTIME,
                       "shard %s has been removed; to read its keys, run dabbawal shard leave %s --force", s->entry.name,
                       s->primary);
-    if (needs_confirmation(s) && !shard_flag.replace_running && check_stopped(c, s)) return EXIT_RUNTIME;
+    if (s->is_named && check_named(c, d, s)) return EXIT_RUNTIME;
   }
   if (d->count == 1 && !d->shards[0].is_confirmed && !shard_flag.alone)
     return cli_fail(c->name, EXIT_RUNTIME,
@@ -267,14 +278,15 @@ int shard_serve(struct cli_call *c, struct deployment **deployment) {
   char addresses[DW_LINK_REMOTES_BYTES], one[ADDRESS_BYTES];
   if (shard_find_working(c, d, d->shards[d->named].entry.name, &s)) return EXIT_RUNTIME;
   const bool is_serving = !is_waiting(s);
-  if (!is_serving && !shard_flag.force && deployment_check_confirmed(d))
+  if (!is_serving && !shard_flag.force)
     return cli_fail(c->name, EXIT_RUNTIME,
-                    "%s. So the command cannot tell whether shard %s was replaced or removed while it was down. If you "
-                    "are sure that it was not, give --force",
-                    dw_last_error(), s->entry.name);
-  puts(is_serving ? "The shard's primary is not waiting." : "The shard stops waiting for the other shards.");
+                    "if shard %s was replaced or removed while it was down, the writes that it accepts will be lost. "
+                    "If you are sure that it was not, give --force",
+                    s->entry.name);
+  int rc = shard_flag.dry_run ? DW_OK : shard_send(s->primary, WORDS("SERVE"), NULL, 0);
+  if (rc == DW_OK)
+    puts(is_serving ? "The shard's primary is not waiting." : "The shard stops waiting for the other shards.");
   if (shard_flag.dry_run) return shard_end_dry_run();
-  int rc = shard_send(s->primary, WORDS("SERVE"), NULL, 0);
   if (rc == DW_OK) rc = shard_read_addresses(s->primary, addresses);
   for (const char *rest = addresses; rc == DW_OK && address_next(&rest, one);)
     if (strcmp(one, s->primary) != 0 && shard_send(one, WORDS("SERVE"), NULL, 0))
@@ -462,6 +474,8 @@ int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_s
   for (const struct deployed_shard *s = d->shards; !shard_flag.dry_run && s < d->shards + d->count; s++)
     if (s->map && (send_removed_entry(s, lost) || cancel_moves_of(s, &slots)))
       code = cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s; run this command again", s->entry.name, dw_last_error());
+  if (code == EXIT_OK)
+    puts("If it had an archive of its own, run dabbawal backup URL --from NODE for that archive after each erasure.");
   if (code == EXIT_OK && !shard_flag.dry_run && slot_set_count(&slots))
     printf("To serve these slots again, run: dabbawal shard claim %s NAME\n", c->word[0]);
   return code;

@@ -158,12 +158,14 @@ cli_table cli_shard = {
    FLAGS(SWITCH("--alone", shard_flag.alone, "state that the deployment has no other shard"),
          SWITCH("--replace-running", shard_flag.replace_running,
                 "make a cluster that still runs under that name stop serving; its later writes are lost"),
+         SWITCH("--ignore-erasures", shard_flag.ignore_erasures,
+                "also confirm a cluster that has missed erasures, which you must then repeat"),
          SWITCH("--force", shard_flag.force, "state that the old nodes which cannot be reached are stopped"),
          DRY_RUN), ALONE(shard_confirm)},
   {"shard", "serve", "NODE", 1, 1, run, ACTS, "let a restarted shard serve without the others",
    "Ends the wait of NODE's shard for the other shards. Those that reach it then serve too.",
-   FLAGS(SWITCH("--force", shard_flag.force, "state that nobody has replaced or removed the shard, if some shards "
-                "cannot be asked"), DRY_RUN), VERB(shard_serve)},
+   FLAGS(SWITCH("--force", shard_flag.force, "state that nobody has replaced or removed the shard; it is required"),
+         DRY_RUN), VERB(shard_serve)},
   {"shard", "claim", "NODE NAME [SLOTS]", 2, 3, run, ACTS, "give slots without an owner to a shard",
    "Gives SLOTS, or all slots that have no owner, to the shard NAME. They have no keys, unless that shard has kept "
    "those from before a move. The command leaves out slots whose keys another shard has kept." ANY_SHARD,

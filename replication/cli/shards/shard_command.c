@@ -49,7 +49,8 @@ static int send_request(const char *address, const char *const *words, size_t be
     return dw_fail(rc, "%s runs a release without sharding; upgrade it", address);
   if (rc && dw_error()->in_doubt) {
     const struct dw_message why = dw_error_keep();
-    return dw_fail(rc, "%s. If voters of that shard are down, start or remove them", why.text);
+    return dw_fail(rc, "%s. If nodes of that shard are down, start or remove them; dabbawal status %s shows how",
+                   why.text, address);
   }
   return rc;
 }

@@ -8,7 +8,7 @@
 
 extern struct shard_flags {
   const char *remote_user, *credentials, *rate, *timeout;
-  bool dry_run, force, no_wait, alone, replace_running, only, json;
+  bool dry_run, force, no_wait, alone, replace_running, ignore_erasures, only, json;
 } shard_flag;
 
 /* The subcommands. Most get the deployment of the first argument, and may replace it with a later look. */
@@ -68,6 +68,11 @@ struct progress_text {
 /* Describes the move in a reply to DW.SHARD STATUS, which may be NULL. */
 struct progress_text shard_describe_move(const cJSON *status);
 cJSON *shard_read_status(const struct deployed_shard *); /* the caller deletes it. NULL: no answer */
+
+/* ---- missed_erasures.c ------------------------------------------------------------------------------- */
+
+/* Fails if the confirmed shards have made an erasure that this reachable, unconfirmed one lacks. */
+int shard_check_erasures(const struct cli_call *, const struct deployment *, const struct deployed_shard *);
 
 /* ---- removed_files.c --------------------------------------------------------------------------------- */
 

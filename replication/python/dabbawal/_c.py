@@ -814,7 +814,8 @@ dw_shard = Struct(
     epoch=U64,
     unreachable_ms=U64,
     unarchived_ms=U64,
-    reserved=Array(U64, 4),
+    awaited=INT,
+    reserved=Array(U64, 3),
 )
 dw_shard_status = Struct(
     records.ShardStatus,

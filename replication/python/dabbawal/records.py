@@ -634,6 +634,7 @@ class Shard:
     epoch: int
     unreachable_ms: int
     unarchived_ms: int
+    awaited: int
 
 
 @dataclass(frozen=True)

@@ -81,6 +81,7 @@ const struct field_spec shard_peer_fields[] = {
      * @status sharding.shards[].own (boolean): True for the shard of this node.
      * @status sharding.shards[].removed (boolean): True if the shard has been removed.
      * @status sharding.shards[].confirmed (boolean): False if the shard waits for `dabbawal shard confirm`.
+     * @status sharding.shards[].awaited (boolean): True if this node is waiting, and lacks the shard's answer.
      * @status sharding.shards[].primary (string): The Redis address of its last known primary.
      * @status sharding.shards[].epoch (number): The epoch of that primary, or 0 until it has answered.
      * @status sharding.shards[].followers (number): Its connected followers that serve reads.
@@ -93,6 +94,7 @@ const struct field_spec shard_peer_fields[] = {
     {FIELD(dw_shard, own)},
     {FIELD(dw_shard, removed)},
     {FIELD(dw_shard, confirmed)},
+    {FIELD(dw_shard, awaited)},
     {FIELD(dw_shard, primary)},
     {FIELD(dw_shard, epoch)},
     {FIELD(dw_shard, followers)},

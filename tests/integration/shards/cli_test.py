@@ -183,6 +183,24 @@ def a_running_follower_prevents_a_confirmation(processes):
     says(shard("confirm", new, "--alone", "--replace-running"), f"still run, so stop them: {follower.address}")
 
 
+def a_missed_erasure_prevents_a_confirmation(processes):
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    shards.move("8192-16383", b)
+    b.call("MSET", f"{HIGH}early", "v", f"{HIGH}late", "v")
+    dabbawal("erase", a.addresses, f"{HIGH}early", "--wait")
+    point = b.primary.await_archived()
+    stale = restore(shards, b, "stale")
+    dabbawal("erase", a.addresses, f"{HIGH}late", "--wait")
+    b.primary.await_archived()
+    b.primary.kill()
+    says(shard("confirm", stale, code=1), "has missed 1 erasure,", "Restore it again")
+    shard("confirm", stale, "--ignore-erasures", "--dry-run")
+    new = restore(shards, b, "new", "--to-lsn", point)
+    shard("confirm", new)
+    assert new.call("KEYS", "*") == []
+
+
 def a_frozen_node_counts_as_running(processes):
     shards = Shards(processes, archive=True)
     a, b = shards.start("a", "b")
@@ -465,5 +483,5 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
-     a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
+     a_missed_erasure_prevents_a_confirmation, a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
      a_host_that_drops_connections_needs_force)

@@ -48,7 +48,7 @@ def a_removed_shard_purges_its_files(processes):
     assert not erasures(a.primary)
     empty(shards, a, b)
     assert all(secret.find(node.dir) for node in a.nodes)
-    # A token keeps its reply for a minute. A skip during the erasure would count as work, and lengthen its pauses.
+    # A token keeps its reply for a minute.
     clock.skip(61)
     for shard in shards:
         await_("the follower to return", lambda shard=shard: shard.ask("DW.SHARD", "CANCEL", 0) == "OK")

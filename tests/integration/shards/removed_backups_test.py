@@ -178,7 +178,8 @@ def erasures_reach_the_clusters_that_restores_have_replaced(processes):
 
     first.primary.start()
     first.await_status("the news of its replacement", lambda status: not status["confirmed"])
-    dabbawal("shard", "confirm", first.addresses)
+    says(dabbawal("shard", "confirm", first.addresses, code=1), "has missed 2 erasures")
+    dabbawal("shard", "confirm", first.addresses, "--ignore-erasures")
     assert shards.restored(first, fill(first, "returned"), *[NOT_APPLIED] * 3) == ["returned"] * 3
     assert shards.restored(first, old) == [None, None, "old"]
 

@@ -2,6 +2,7 @@
 # test: asan seconds=30
 
 import json
+import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
@@ -27,9 +28,9 @@ def kill(*shards):
             node.kill()
 
 
-def restore(shards, old, *options):
+def restore(shards, old, *options, name="new"):
     """Returns the restored cluster, which has new addresses."""
-    node = Node(shards.processes, f"new-{old.name}")
+    node = Node(shards.processes, f"{name}-{old.name}")
     dabbawal("restore", shards.archive_url(old.name), node.dir, "--go-on", *options)
     return Shard(old.name, [node.start()])
 
@@ -49,9 +50,10 @@ def after_an_outage_the_shards_wait_for_each_other(processes):
         says(a.ask(*command), "has restarted")
     assert a.ask("GET", IN_B) == f"MOVED 8000 {b.addresses}"
     assert states(a) == {"a": "waiting", "b": "waiting", "c": "unreachable"} and not a.status()["served_slots"]
-    says(dabbawal("shard", "status", a.addresses), "dabbawal shard serve")
-    says(a.primary.await_finding("shard-waiting")["advice"], "dabbawal shard serve")
-    says(a.call("CLUSTER", "INFO"), "cluster_state:fail")
+    said = dabbawal("shard", "status", a.addresses)
+    assert "a primary of shard c" in said and "a primary of shard b" not in said, said
+    says(a.primary.await_finding("shard-waiting")["what"], "the answer of the shard c")
+    says(a.call("CLUSTER", "INFO"), "cluster_state:fail", "cluster_slots_fail:5461")
     says(a.call("INFO", "shards"), "dw_shard_waiting:1")
 
     c.primary.start()
@@ -67,7 +69,7 @@ def one_serving_shard_is_enough(processes):
     kill(a, b)
     a.primary.start()
     b.primary.start()
-    says(dabbawal("shard", "serve", a.addresses, code=1), "cannot reach shard c", "--force")
+    says(dabbawal("shard", "serve", a.addresses, code=1), "give --force")
     dabbawal("shard", "serve", a.addresses, "--force", "--dry-run")
     assert a.status()["waiting"]
     dabbawal("shard", "serve", a.addresses, "--force")
@@ -150,6 +152,32 @@ def a_restored_shard_does_not_trust_a_waiting_one(processes):
     assert new_b.call("SET", IN_C, "v") == "OK" and a.ask("SET", IN_A, "lost") != "OK"
 
 
+def an_old_cluster_with_a_higher_incarnation_does_not_take_over(processes):
+    """A restore of all shards forgets that `a` has been replaced twice."""
+    shards = Shards(processes, archive=True)
+    a, b = deploy(shards, a=1, b=1)
+    a.primary.await_archived()
+    before = b.primary.await_archived()
+    kill(a)
+    for name in "first", "old":
+        old = restore(shards, a, name=name)
+        dabbawal("shard", "confirm", old.addresses)
+        kill(old)
+    kill(b)
+    shutil.rmtree(b.primary.dir)
+    dabbawal("restore", shards.archive_url("b"), b.primary.dir, "--go-on", "--to-lsn", before)
+    b.primary.start("--name", "b1")
+    new = restore(shards, a)
+    dabbawal("shard", "confirm", new.addresses, b.addresses)
+    old.primary.start()
+    says(old.ask("SET", IN_A, "lost"), WAITING)
+    rival = f"know the cluster at {new.addresses} as shard a"
+    says(dabbawal("shard", "status", old.addresses), rival)
+    says(dabbawal("shard", "serve", old.addresses, "--force", code=1), rival)
+    says(dabbawal("shard", "confirm", old.addresses, code=1), f"still runs at {new.addresses}")
+    assert new.call("SET", IN_A, "v") == "OK" and old.status()["waiting"]
+
+
 def a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing(processes):
     a, b = deploy(Shards(processes), a=1, b=1)
     b.call("SET", IN_C, "old")
@@ -162,7 +190,7 @@ def a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing(proc
     assert b.call("GET", IN_C) == "old"
 
 
-def the_command_asks_for_a_shard_whose_login_fails(processes):
+def the_command_reaches_followers_whose_login_fails(processes):
     shards = Shards(processes, users=True)
     a, b = deploy(shards, a=2, b=1)
     a.call("DW.SHARD", "LOGIN")
@@ -175,11 +203,11 @@ def the_command_asks_for_a_shard_whose_login_fails(processes):
     says(a.ask("GET", IN_A), WAITING)
     root = {"DABBAWAL_USER": "root", "DABBAWAL_PASSWORD": PASSWORD}
     says(dabbawal("shard", "status", a.addresses, env=root), "a: waiting", "it cannot reach shard b")
-    dabbawal("shard", "serve", a.addresses, env=root)
+    dabbawal("shard", "serve", a.addresses, "--force", env=root)
     assert not any(a.status(node)["waiting"] for node in a.nodes)
 
 
 play(after_an_outage_the_shards_wait_for_each_other, one_serving_shard_is_enough, a_serving_node_of_its_own_shard_is_enough,
      a_primary_without_its_followers_does_not_count, replaced_shards_that_return_together_serve_nothing,
      a_restored_shard_does_not_trust_a_waiting_one, a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing,
-     the_command_asks_for_a_shard_whose_login_fails)
+     an_old_cluster_with_a_higher_incarnation_does_not_take_over, the_command_reaches_followers_whose_login_fails)

@@ -170,8 +170,10 @@ static void reply_info(struct conn *c, const struct shard_map *map) {
   struct buf text = {0};
   unsigned unreachable = 0, unserved = 0, nodes = 0, size = 0;
   unsigned long long newest_term = 0, own_term = 0;
+  const bool waits = shard_is_waiting(c->s->e);
   for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
-    unserved += map->slots[slot].owner == map->self && shard_slot_service(c->s->e, (uint16_t)slot) == SLOT_UNSERVED;
+    unserved +=
+        map->slots[slot].owner == map->self && (waits || shard_slot_service(c->s->e, (uint16_t)slot) == SLOT_UNSERVED);
   for (unsigned index = 0; index < map->count; index++) {
     if (!is_listed(map, index)) continue;
     const unsigned slots = count_slots(map, index, &(unsigned){0});
@@ -186,8 +188,8 @@ static void reply_info(struct conn *c, const struct shard_map *map) {
       "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\ncluster_slots_pfail:%u\r\n"
       "cluster_slots_fail:%u\r\ncluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%llu\r\n"
       "cluster_my_epoch:%llu\r\ncluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n",
-      shard_is_confirmed(c->s->e) && !shard_is_waiting(c->s->e) ? "ok" : "fail", SLOT_COUNT,
-      SLOT_COUNT - unreachable - unserved, unreachable, unserved, nodes, size, newest_term, own_term);
+      shard_is_confirmed(c->s->e) && !waits ? "ok" : "fail", SLOT_COUNT, SLOT_COUNT - unreachable - unserved,
+      unreachable, unserved, nodes, size, newest_term, own_term);
   send_text(c, &text);
 }
 

@@ -37,8 +37,8 @@ static void reply_own_primary(struct conn *c, struct buf *out, uint16_t slot) {
 static void reply_unserved(dw_engine *e, struct buf *out) {
   resp_error(out, "CLUSTERDOWN Hash slot not served: %s",
              shard_is_confirmed(e) ? "no shard has it. 'dabbawal shard status' shows what to do"
-                                   : "this shard is a copy, or was restored or promoted by force, and needs 'dabbawal "
-                                     "shard confirm'");
+                                   : "this shard was restored, copied, promoted by force or replaced; see 'dabbawal "
+                                     "shard confirm --help'");
 }
 
 #define WAITING_ERROR                                                                                                  \
@@ -184,7 +184,8 @@ static enum redirect_verdict follow_route(struct conn *c, struct route_facts fac
     c->cluster.wait_until_ns = 0;
   }
   if (route == ROUTE_HERE) return REDIRECT_NONE;
-  if (route == ROUTE_WAIT && wait_for_slot(c)) return REDIRECT_WAITS;
+  /* A router holds the request itself, and would otherwise not know at its timeout that nothing was done. */
+  if (route == ROUTE_WAIT && !(c->routed && shard_is_waiting(c->s->e)) && wait_for_slot(c)) return REDIRECT_WAITS;
   if (route == ROUTE_WAIT && !(facts.needs_primary && *topology_own_primary(c->l)))
     reply_waited_in_vain(c, facts.needs_primary);
   else

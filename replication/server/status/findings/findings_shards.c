@@ -59,15 +59,21 @@ static void look_at_confirmation(const struct look *l) {
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "confirm", l->self);
 }
 
+static bool is_awaited(const cJSON *shard) {
+  return field_true(shard, "awaited");
+}
+
 /* @finding shard-waiting (critical): This node serves no slot until [the other shards
  * answer](docs/guides/shard-recovery.md#after-an-outage). */
 static void look_at_start(const struct look *l) {
   struct finding *f = findings_add(l->all, "shard-waiting", FINDING_CRITICAL, "",
                                    "Node %s has restarted, and serves no slot until the other shards have answered",
                                    field_node_label(l->status, field_id(l->status, "node_id")));
-  sentences_add(f->advice,
-                "Start the other shards. If one cannot start, and nobody has replaced or removed this shard, "
-                "run `dabbawal shard serve`");
+  const struct matches m = find_shards(l, is_awaited);
+  if (m.first) sentences_add(f->what, "It lacks the answer of the shard %.32s", field_text(m.first, "name"));
+  add_others(f, m);
+  sentences_add(f->advice, "Each of them needs a primary that has its followers. If one cannot start, and nobody has "
+                           "replaced or removed this shard, run `dabbawal shard serve`");
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
 }
 
