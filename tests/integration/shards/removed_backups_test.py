@@ -247,7 +247,7 @@ def the_parts_that_a_shard_lacks_are_reported(processes):
 
     shutil.copytree("after", f"shared/{b.id}", dirs_exist_ok=True)
     clock.skip(120)
-    dabbawal("shard", "confirm", stale.addresses)
+    dabbawal("shard", "confirm", stale.addresses, "--ignore-erasures")
     assert shards.restored(stale, stale.primary.await_archived(), f"1 erasure of cluster {b.id}") == ["old"] * 3
 
 
