@@ -19,18 +19,30 @@ uint32_t failover_safe_copies(dw_engine *e) {
   return (uint32_t)(voters ? least(voters - 1, DW_MAX_ACKS) : engine_known_expected(e, nodes, DW_MAX_ACKS));
 }
 
+/* Only the default number falls while a region is out of sync. */
+static struct block_need need_of(dw_engine *e, uint32_t copies) {
+  const bool by_default = !is_async(e) && copies == engine_default_acks(e);
+  return (struct block_need){
+      .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .acks = (uint16_t)copies, .default_acks = by_default};
+}
+
+bool failover_lacks_followers(dw_engine *e) {
+  const struct block_need need = need_of(e, failover_safe_copies(e));
+  engine_lock(e);
+  const bool lacks = need.acks && gate_lacking(&e->gate, &need);
+  engine_unlock(e);
+  return lacks;
+}
+
 static int await_copies(dw_engine *e, const struct awaited_commit *c, uint32_t timeout_ms) {
-  /* Only the default number falls while a region is out of sync. */
-  const bool by_default = !is_async(e) && c->copies == engine_default_acks(e);
-  const struct block_need need = {
-      .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .acks = (uint16_t)c->copies, .default_acks = by_default};
+  const struct block_need need = need_of(e, c->copies);
   engine_lock(e);
   const bool too_few =
       !gate_acked(&e->gate, &need, c->lsn) && gate_lacking(&e->gate, &need) && !role_awaits_followers(e, &need);
   engine_unlock(e);
   if (too_few) return dw_fail(DW_TIMEOUT, "too few followers are connected");
   const dw_write_options options = {
-      .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .acks = by_default ? 0 : c->copies, .timeout_ms = timeout_ms};
+      .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .acks = need.default_acks ? 0 : c->copies, .timeout_ms = timeout_ms};
   const int rc = dw_wait(e, c->lsn, &options);
   return rc == DW_TIMEOUT ? dw_fail(rc, "too few followers have confirmed it in time") : rc;
 }

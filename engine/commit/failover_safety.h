@@ -5,6 +5,7 @@
 #include "engine/core/engine.h"
 
 uint32_t failover_safe_copies(dw_engine *);
+bool failover_lacks_followers(dw_engine *); /* fewer than that are connected, so a promotion may have happened */
 
 struct awaited_commit {
   dw_lsn lsn;

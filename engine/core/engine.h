@@ -407,6 +407,7 @@ void engine_lease(dw_engine *, uint64_t until_ns, uint64_t writes_until_ns, uint
  * refused with DW_NOT_ENOUGH_FOLLOWERS. 0: all again. */
 void engine_restrict(dw_engine *, uint32_t acks);
 bool engine_lease_holds(dw_engine *);
+bool engine_has_lease(dw_engine *); /* unlike engine_lease_holds, it is false without a coordinator */
 bool engine_lease_over(dw_engine *); /* a primary whose lease has ended: it refuses every write, whatever its role says */
 /* Has the disk not answered some call for so long that it hangs (disk_watchdog.h)? dw_status.failed says so, too. Never waits for it. */
 bool engine_disk_hangs(dw_engine *);

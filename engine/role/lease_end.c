@@ -36,6 +36,10 @@ bool engine_lease_holds(dw_engine *e) {
   return until == UINT64_MAX || engine_now_ns(e) < until;
 }
 
+bool engine_has_lease(dw_engine *e) {
+  return atomic_load(&e->tenure.lease_until_ns) != UINT64_MAX && engine_lease_holds(e);
+}
+
 void engine_lease(dw_engine *e, uint64_t until_ns, uint64_t writes_until_ns, uint32_t acks) {
   pthread_mutex_lock(&e->mu);
   bool held = engine_lease_holds(e);

@@ -147,13 +147,13 @@ int shard_decide(void *arg, struct write_view *v, dw_batch *out) {
   struct shard_map *m;
   int rc = shard_map_in_log(v, &m);
   const struct shard_history history = shard_own_history(write_view_engine(v));
-  const bool was_named = rc == DW_OK && shard_map_names(m, history);
+  /* A cluster that takes its name only now, or to which an operator adds the second shard, has not been replaced. */
+  const bool clears = rc == DW_OK && (!shard_map_names(m, history) || (step->force && !shard_map_has_others(m)));
   if (rc == DW_OK) rc = check_step(v, step, m);
   if (rc == DW_OK) rc = shard_map_encode(m, &before);
   for (unsigned i = 0; rc == DW_OK && i < MAX_SHARDS; i++) holders[i] = holder_of(m, i);
   if (rc == DW_OK) rc = shard_map_step(m, step, history, write_view_lsn(v));
-  /* A cluster that takes its name only now cannot have been replaced. */
-  if (rc == DW_OK && !was_named && shard_map_names(m, history)) shard_clear(write_view_engine(v));
+  if (rc == DW_OK && clears && shard_map_names(m, history)) shard_clear(write_view_engine(v));
   if (rc == DW_OK) rc = note_removals(v, step, m, holders, out);
   if (rc == DW_OK) rc = shard_map_encode(m, &after);
   const bool is_same = slice_equal(buf_slice(&before), buf_slice(&after));

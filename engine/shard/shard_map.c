@@ -35,6 +35,13 @@ bool shard_map_knows(const struct shard_map *m, const struct shard_entry *other)
          shard_history_equal(m->shards[i].history, other->history);
 }
 
+const struct shard_entry *shard_map_rival(const struct shard_map *m, const struct shard_entry *entry) {
+  const int i = m->is_confirmed ? shard_map_find(m, entry->name) : -1;
+  const bool is_rival =
+      i >= 0 && !m->shards[i].is_removed && !shard_history_equal(m->shards[i].history, entry->history);
+  return is_rival ? &m->shards[i] : NULL;
+}
+
 bool shard_name_is_valid(const char *name) {
   const size_t n = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-");
   return n && n < SHARD_NAME_BYTES && !name[n];

@@ -89,6 +89,8 @@ int shard_map_decode(const void *bytes, size_t n, struct shard_map *); /* DW_COR
 int shard_map_find(const struct shard_map *, const char *name);        /* returns the index, or -1 */
 /* Returns true if the map has the entry of another shard in this incarnation. */
 bool shard_map_knows(const struct shard_map *, const struct shard_entry *);
+/* Returns the entry that a confirmed map has under the same name, if that is another cluster's and is not removed. */
+const struct shard_entry *shard_map_rival(const struct shard_map *, const struct shard_entry *);
 bool shard_name_is_valid(const char *name);
 bool shard_map_names(const struct shard_map *, struct shard_history); /* computes `is_confirmed` */
 /* Returns the number of slots in this state. `out` may be NULL. */

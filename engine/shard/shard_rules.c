@@ -256,6 +256,12 @@ static int leave(const struct change *c) {
 
 /* ---- after a restore --------------------------------------------------------------------------------- */
 
+/* After a restore of all shards, the others may name a cluster whose incarnation is lower than this one's. */
+static bool has_rival(const struct change *c) {
+  EACH_OTHER(other, c) if (shard_map_rival(other, own_entry(c))) return true;
+  return false;
+}
+
 static int replace(const struct change *c) {
   const int rc = merge_entries(c);
   struct shard_entry *own = own_entry(c);
@@ -265,7 +271,7 @@ static int replace(const struct change *c) {
                    "the shard %s has been removed from the deployment since; `dabbawal shard leave --force` makes this "
                    "cluster an ordinary one",
                    own->name);
-  if (!shard_history_equal(own->history, c->history)) {
+  if (!shard_history_equal(own->history, c->history) || (!own->is_pending && has_rival(c))) {
     own->history = c->history;
     own->incarnation++;
     own->is_pending = true;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <sys/eventfd.h>
 
+#include "engine/commit/failover_safety.h"
 #include "engine/core/access.h"
 #include "engine/role/known_nodes_run.h"
 #include "engine/shard/shard.h"
@@ -47,7 +48,7 @@ struct poller {
   struct pollfd *fds; /* the eventfd, and then one for each node */
   size_t fds_n;
   uint64_t start_ms, now_ms, tick_ms, round_ms;
-  bool is_primary, was_waiting;
+  bool is_primary, lacks_followers, was_waiting;
   dw_status status;
   dw_membership membership;
   struct roster roster;
@@ -241,16 +242,22 @@ static uint32_t count_excess(struct poller *p, bool is_confirmed) {
   return once_steady(&p->excess, p->is_primary && served > SLOT_COUNT ? served - SLOT_COUNT : 0, p->now_ms);
 }
 
+/* A cleared node has known all replacements at some time since its start. One that has just started has no such proof,
+ * so it must show that it is still the primary, even in async mode. */
+static bool may_be_deposed(dw_engine *e) {
+  const uint32_t signs = DW_PROBLEM_LEASE_OVER | DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT | DW_PROBLEM_DEGRADED;
+  return dw_problems(e, NULL, 0) & signs ||
+         (!shard_is_cleared(e) && !engine_has_lease(e) && failover_lacks_followers(e));
+}
+
 static struct poll_reply live_report(dw_engine *e, const dw_status *s, const struct shard_view *own) {
-  const uint32_t may_be_deposed =
-      DW_PROBLEM_LEASE_OVER | DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT | DW_PROBLEM_DEGRADED;
   struct poll_reply r = {.node_id = s->node_id,
                          .epoch = s->epoch,
                          .applied_lsn = s->applied_lsn,
                          .is_primary = s->role == DW_PRIMARY && !s->fenced,
                          .is_connected = own->is_reachable,
                          .is_delayed = s->apply_delay_ms != 0,
-                         .lacks_followers = s->role == DW_PRIMARY && dw_problems(e, NULL, 0) & may_be_deposed};
+                         .lacks_followers = s->role == DW_PRIMARY && may_be_deposed(e)};
   memcpy(r.cluster_id.b, s->cluster_id, sizeof r.cluster_id.b);
   memcpy(r.primary, s->primary_client, sizeof r.primary);
   for (const dw_member *m = s->members; m < s->members + s->member_count; m++)
@@ -267,6 +274,7 @@ static void look_at_own_shard(struct poller *p) {
   const struct poll_reply live = live_report(shared->e, &p->status, &own->state.view);
   if (live.is_primary && !p->is_primary) atomic_store(&shared->refetch, true);
   p->is_primary = live.is_primary;
+  p->lacks_followers = live.lacks_followers;
   const bool is_confirmed = shard_is_confirmed(shared->e), announces = decide_addresses(p, own, is_confirmed);
   own->is_polled = (p->is_primary || !is_confirmed) && !peer_entry_matches(&own->entry, &p->status);
   own->is_polled |= shard_is_waiting(shared->e);
@@ -334,10 +342,10 @@ static bool has_polled_all(const struct poller *p) {
   return true;
 }
 
-/* A follower that is not streaming may have an old map, which lacks shards. */
+/* A follower or a deposed primary may have an old map, which lacks shards. */
 static void finish_start(struct poller *p) {
   dw_engine *e = p->shared->e;
-  if (!shard_is_cleared(e) && (p->is_primary || p->status.primary_state == DW_PEER_STREAMING)) shard_count_answers(e);
+  if (!shard_is_cleared(e) && p->is_primary && !p->lacks_followers) shard_count_answers(e);
   if (!atomic_load(&p->shared->has_polled_all) && has_polled_all(p)) atomic_store(&p->shared->has_polled_all, true);
 }
 

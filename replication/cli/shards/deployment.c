@@ -256,9 +256,8 @@ unsigned deployment_slots(const struct deployment *d, size_t shard, struct slot_
 const struct shard_entry *deployment_rival(const struct deployment *d, const struct deployed_shard *s) {
   const struct shard_entry *own = &s->map->shards[s->map->self];
   for (const struct deployed_shard *other = d->shards; other < d->shards + d->count; other++) {
-    const int i = other->is_confirmed ? shard_map_find(other->map, own->name) : -1;
-    const struct shard_entry *theirs = i >= 0 ? &other->map->shards[i] : NULL;
-    if (theirs && !theirs->is_removed && !shard_history_equal(theirs->history, own->history)) return theirs;
+    const struct shard_entry *rival = other->is_confirmed ? shard_map_rival(other->map, own) : NULL;
+    if (rival) return rival;
   }
   return NULL;
 }

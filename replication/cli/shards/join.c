@@ -330,6 +330,7 @@ int shard_add(struct cli_call *call, struct deployment **d) {
   uint64_t limit_ms;
   int code = shard_parse_timeout(call, &limit_ms);
   if (code == EXIT_OK) code = shard_find_working(call, *d, (*d)->shards[(*d)->named].entry.name, &member);
+  if (code == EXIT_OK) code = shard_check_one_serves(call, *d); /* the new shard would clear the waiting ones */
   if (code == EXIT_OK) code = find_candidate(&c, call->word[2], &map);
   if (code == EXIT_OK && map && map->shards[map->self].is_removed)
     code = cli_fail(call->name, EXIT_RUNTIME, "%s is a removed shard; first run dabbawal shard leave %s",

@@ -151,7 +151,7 @@ static void print_shard(const cJSON *all, const cJSON *s) {
     printf("  it has restarted, and serves no keys until the other shards have answered; see dabbawal shard serve "
            "--help\n");
   cJSON_ArrayForEach(other, field_list(s, "waits_for")) {
-    printf("  it waits until it reaches a primary of shard %s that has its followers\n", other->valuestring);
+    printf("  it waits until a primary of shard %s, with its followers, confirms this cluster\n", other->valuestring);
   }
   if (field_number(s, "excess_slots") > 0)
     printf("  CRITICAL: it sees that two shards serve at least %.0f of the slots; see dabbawal doctor %s\n",

@@ -47,30 +47,6 @@ static struct old_nodes find_old_nodes(const struct deployed_shard *s) {
   return old;
 }
 
-static bool is_waiting(const struct deployed_shard *s) {
-  cJSON *status = shard_read_status(s);
-  const bool waits = field_true(status, "waiting");
-  cJSON_Delete(status);
-  return waits;
-}
-
-/* A waiting shard may be an old cluster, and a restored map may be older than its replacement. Only a shard that serves
- * knows all replacements. */
-static int check_none_is_old(const struct cli_call *c, const struct deployment *d) {
-  const struct deployed_shard *waiting = NULL;
-  for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++) {
-    if (!s->is_confirmed) continue;
-    if (!is_waiting(s)) return EXIT_OK;
-    waiting = s;
-  }
-  if (!waiting) return EXIT_OK;
-  return cli_fail(c->name, EXIT_RUNTIME,
-                  "shard %s at %s has restarted, and no serving shard can tell whether it was replaced while it was "
-                  "down; nothing was changed. If it was, stop it, and name the cluster that has replaced it. If not, "
-                  "first run dabbawal shard serve %s --force",
-                  waiting->entry.name, waiting->primary, waiting->primary);
-}
-
 /* ---- confirm ----------------------------------------------------------------------------------------- */
 
 static bool needs_confirmation(const struct deployed_shard *s) {
@@ -113,17 +89,6 @@ static int check_stopped(const struct cli_call *c, const struct deployed_shard *
                   old.running[0] ? "promote it with dabbawal promote" : "restart it");
 }
 
-static int check_named(const struct cli_call *c, const struct deployment *d, const struct deployed_shard *s) {
-  const struct shard_entry *rival = deployment_rival(d, s);
-  if (!shard_flag.replace_running && !s->is_confirmed && check_stopped(c, s)) return EXIT_RUNTIME;
-  if (!shard_flag.replace_running && rival && !shard_history_equal(rival->history, s->entry.history)) {
-    struct deployed_shard with_rival = *s;
-    with_rival.entry = *rival;
-    if (check_stopped(c, &with_rival)) return EXIT_RUNTIME;
-  }
-  return s->is_confirmed || shard_flag.ignore_erasures ? EXIT_OK : shard_check_erasures(c, d, s);
-}
-
 static int check_confirmation(const struct cli_call *c, const struct deployment *d) {
   bool gains_slots = false;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count + d->removed; s++) {
@@ -133,7 +98,8 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
       return cli_fail(c->name, EXIT_RUNTIME,
                       "shard %s has been removed; to read its keys, run dabbawal shard leave %s --force", s->entry.name,
                       s->primary);
-    if (s->is_named && check_named(c, d, s)) return EXIT_RUNTIME;
+    if (needs_confirmation(s) && !shard_flag.replace_running && check_stopped(c, s)) return EXIT_RUNTIME;
+    if (needs_confirmation(s) && !shard_flag.ignore_erasures && shard_check_erasures(c, d, s)) return EXIT_RUNTIME;
   }
   if (d->count == 1 && !d->shards[0].is_confirmed && !shard_flag.alone)
     return cli_fail(c->name, EXIT_RUNTIME,
@@ -141,7 +107,7 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
                     "running shard, or give --alone if there is none",
                     d->shards[0].entry.name);
   if (!gains_slots) return EXIT_OK;
-  if (deployment_check_reachable(d) == DW_OK) return check_none_is_old(c, d);
+  if (deployment_check_reachable(d) == DW_OK) return shard_check_one_serves(c, d);
   return cli_fail(
       c->name, EXIT_RUNTIME,
       "%s. It may own slots that the restored data also has. Start it, or name its restored cluster too. " IF_GONE,
@@ -208,8 +174,12 @@ static int announce(const struct cli_call *c, struct deployment *d, struct deplo
 
 static unsigned served_twice(const struct deployment *d, size_t loser, size_t winner, struct slot_set *out) {
   *out = (struct slot_set){0};
-  for (unsigned slot = 0; loser != winner && d->shards[loser].is_confirmed && slot < SLOT_COUNT; slot++)
-    if (d->server[slot] == winner && d->shards[loser].map->slots[slot].state == SLOT_OWNED) slot_set_add(out, slot);
+  const struct deployed_shard *l = &d->shards[loser], *w = &d->shards[winner];
+  if (loser == winner || !l->map || !l->map->is_confirmed || !w->is_confirmed) return 0;
+  for (unsigned slot = 0; slot < SLOT_COUNT; slot++)
+    if (l->map->slots[slot].state == SLOT_OWNED &&
+        (l->is_confirmed ? d->server[slot] == winner : w->map->slots[slot].state == SLOT_OWNED))
+      slot_set_add(out, slot);
   return slot_set_count(out);
 }
 
@@ -234,7 +204,7 @@ static void print_outcome(const struct cli_call *c, const struct deployment *d) 
   for (size_t i = 0; i < d->count; i++) {
     const struct deployed_shard *s = &d->shards[i];
     deployment_slots(d, i, &slots);
-    if (s->is_named && s->is_confirmed && is_waiting(s))
+    if (s->is_named && s->is_confirmed && shard_may_be_waiting(s))
       printf("Shard %s is confirmed, but is still waiting for the other shards; see dabbawal shard status %s\n",
              s->entry.name, s->primary);
     else if (s->is_named && s->is_confirmed)
@@ -248,10 +218,21 @@ static void print_outcome(const struct cli_call *c, const struct deployment *d) 
            slots_describe(&slots).text, c->word[0]);
 }
 
+/* A cluster that the other shards do not name must take its name from the one that they do. */
+static void note_rivals(struct deployment *d) {
+  for (struct deployed_shard *s = d->shards; s < d->shards + d->count; s++) {
+    const struct shard_entry *rival = s->is_named && s->map ? deployment_rival(d, s) : NULL;
+    if (!rival) continue;
+    s->entry = *rival;
+    s->is_confirmed = false;
+  }
+}
+
 /* All new entries are stored everywhere before the first confirmation, and the maps are read after that. */
 int shard_confirm(struct cli_call *c) {
   struct deployment *d = NULL;
   int code = look_at_named(c, &d);
+  if (code == EXIT_OK) note_rivals(d);
   if (code == EXIT_OK) code = check_confirmation(c, d);
   if (code == EXIT_OK) code = print_losses(c, d);
   for (size_t i = 0; code == EXIT_OK && i < d->count; i++)
@@ -267,31 +248,6 @@ int shard_confirm(struct cli_call *c) {
   }
   deployment_free(d);
   return code == EXIT_OK && shard_flag.dry_run ? shard_end_dry_run() : code;
-}
-
-/* ---- serve ------------------------------------------------------------------------------------------- */
-
-/* The followers would hear it from their primary, but only if the shards' login works. */
-int shard_serve(struct cli_call *c, struct deployment **deployment) {
-  struct deployment *d = *deployment;
-  struct deployed_shard *s;
-  char addresses[DW_LINK_REMOTES_BYTES], one[ADDRESS_BYTES];
-  if (shard_find_working(c, d, d->shards[d->named].entry.name, &s)) return EXIT_RUNTIME;
-  const bool is_serving = !is_waiting(s);
-  if (!is_serving && !shard_flag.force)
-    return cli_fail(c->name, EXIT_RUNTIME,
-                    "if shard %s was replaced or removed while it was down, the writes that it accepts will be lost. "
-                    "If you are sure that it was not, give --force",
-                    s->entry.name);
-  int rc = shard_flag.dry_run ? DW_OK : shard_send(s->primary, WORDS("SERVE"), NULL, 0);
-  if (rc == DW_OK)
-    puts(is_serving ? "The shard's primary is not waiting." : "The shard stops waiting for the other shards.");
-  if (shard_flag.dry_run) return shard_end_dry_run();
-  if (rc == DW_OK) rc = shard_read_addresses(s->primary, addresses);
-  for (const char *rest = addresses; rc == DW_OK && address_next(&rest, one);)
-    if (strcmp(one, s->primary) != 0 && shard_send(one, WORDS("SERVE"), NULL, 0))
-      cli_wrong(c->name, "warning: %s", dw_last_error());
-  return cli_result(c, rc);
 }
 
 /* ---- claim ------------------------------------------------------------------------------------------- */
@@ -461,7 +417,7 @@ static int check_gone(const struct cli_call *c, const struct deployment *d, cons
 int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_shard *lost) {
   struct slot_set slots = {0};
   size_t reachable = 0;
-  if (check_gone(c, d, lost) || check_none_is_old(c, d)) return EXIT_RUNTIME;
+  if (check_gone(c, d, lost) || shard_check_one_serves(c, d)) return EXIT_RUNTIME;
   for (size_t i = 0; i < d->count; i++) reachable += d->shards[i].map != NULL;
   if (!reachable) return cli_fail(c->name, EXIT_RUNTIME, "no shard answers; name a node of a running shard");
   for (unsigned slot = 0; slot < SLOT_COUNT; slot++)

@@ -20,9 +20,9 @@ int shard_rebalance(struct cli_call *, struct deployment **);
 int shard_cancel(struct cli_call *, struct deployment **);
 int shard_remove(struct cli_call *, struct deployment **);
 int shard_confirm(struct cli_call *); /* recovery.c */
-int shard_serve(struct cli_call *, struct deployment **);
 int shard_claim(struct cli_call *, struct deployment **);
 int shard_drop(struct cli_call *, struct deployment *, const struct deployed_shard *); /* remove --force */
+int shard_serve(struct cli_call *, struct deployment **);                              /* waiting.c */
 int shard_status(struct cli_call *, struct deployment **);                             /* overview.c */
 
 /* ---- shard_command.c --------------------------------------------------------------------------------- */
@@ -68,6 +68,12 @@ struct progress_text {
 /* Describes the move in a reply to DW.SHARD STATUS, which may be NULL. */
 struct progress_text shard_describe_move(const cJSON *status);
 cJSON *shard_read_status(const struct deployed_shard *); /* the caller deletes it. NULL: no answer */
+
+/* ---- waiting.c --------------------------------------------------------------------------------------- */
+
+bool shard_may_be_waiting(const struct deployed_shard *); /* also true if its status cannot be read */
+/* Fails if a confirmed shard is waiting, and none serves. */
+int shard_check_one_serves(const struct cli_call *, const struct deployment *);
 
 /* ---- missed_erasures.c ------------------------------------------------------------------------------- */
 

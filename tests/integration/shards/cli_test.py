@@ -10,7 +10,8 @@ import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Node, dabbawal, tool
+import clock
+from nodes import Node, dabbawal, patiently, tool
 from processes import HOST, PATIENCE_S, await_, eventually
 from scenes import has_lua, play, says
 from shard_cluster import PASSWORD, Shard, Shards
@@ -185,7 +186,9 @@ def a_running_follower_prevents_a_confirmation(processes):
 
 def a_missed_erasure_prevents_a_confirmation(processes):
     shards = Shards(processes, archive=True)
-    a, b = shards.start("a", "b")
+    (a,) = shards.start("a")
+    dabbawal("erase", a.addresses, "older than b", "--wait")
+    (b,) = shards.start("b")
     shards.move("8192-16383", b)
     b.call("MSET", f"{HIGH}early", "v", f"{HIGH}late", "v")
     dabbawal("erase", a.addresses, f"{HIGH}early", "--wait")
@@ -194,11 +197,26 @@ def a_missed_erasure_prevents_a_confirmation(processes):
     dabbawal("erase", a.addresses, f"{HIGH}late", "--wait")
     b.primary.await_archived()
     b.primary.kill()
-    says(shard("confirm", stale, code=1), "has missed 1 erasure,", "Restore it again")
+    says(shard("confirm", stale, code=1), "has missed 1 erasure,", "restore it again")
     shard("confirm", stale, "--ignore-erasures", "--dry-run")
     new = restore(shards, b, "new", "--to-lsn", point)
     shard("confirm", new)
     assert new.call("KEYS", "*") == []
+
+
+@clock.controlled()
+def a_forced_promotion_has_missed_an_old_erasure(processes):
+    shards = Shards(processes)
+    a, b = shards.add("a", nodes=3), shards.add("b")
+    shards.move("8192-16383", b)
+    primary, other, behind = a.nodes
+    behind.stop()
+    dabbawal("erase", a.addresses, LOW)
+    primary.kill()
+    other.kill()
+    clock.skip(120)
+    dabbawal("promote", behind.start().resp, "--force", *patiently(behind))
+    says(shard("confirm", behind.address, code=1), "has missed 1 erasure,")
 
 
 def a_frozen_node_counts_as_running(processes):
@@ -483,5 +501,6 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
-     a_missed_erasure_prevents_a_confirmation, a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
+     a_missed_erasure_prevents_a_confirmation, a_forced_promotion_has_missed_an_old_erasure,
+     a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
      a_host_that_drops_connections_needs_force)

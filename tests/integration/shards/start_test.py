@@ -6,7 +6,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Node, dabbawal, tool
+from nodes import Node, attempt, dabbawal, patiently, tool
 from processes import await_, eventually
 from scenes import play, says
 from shard_cluster import PASSWORD, Shard, Shards, key_in
@@ -69,6 +69,7 @@ def one_serving_shard_is_enough(processes):
     kill(a, b)
     a.primary.start()
     b.primary.start()
+    says(dabbawal("shard", "add", a.addresses, "d", Shards(processes).cluster("d").addresses, code=1), "has restarted")
     says(dabbawal("shard", "serve", a.addresses, code=1), "give --force")
     dabbawal("shard", "serve", a.addresses, "--force", "--dry-run")
     assert a.status()["waiting"]
@@ -99,7 +100,9 @@ def a_serving_node_of_its_own_shard_is_enough(processes):
 
 def a_primary_without_its_followers_does_not_count(processes):
     """A failover may have replaced it, and its successor may know more."""
-    a, b = deploy(Shards(processes), a=2, b=1)
+    shards = Shards(processes)
+    a, b = shards.add("a", "--mode", "async", nodes=2), shards.add("b")
+    shards.balance()
     primary, follower = a.nodes
     kill(a, b)
     primary.start(wait=False)
@@ -109,6 +112,27 @@ def a_primary_without_its_followers_does_not_count(processes):
     says(b.ask("GET", IN_C), WAITING)
     follower.start()
     b.await_status("the end of the wait", lambda status: not status["waiting"])
+
+
+def a_deposed_primary_that_knows_no_other_shard_clears_nobody(processes):
+    shards = Shards(processes)
+    a = shards.add("a", nodes=3)
+    deposed, primary, follower = a.nodes
+    for node in primary, follower:
+        node.await_lsn("applied_lsn", deposed.status()["commit_lsn"])
+    deposed.stop()
+    dabbawal("promote", primary.resp, *patiently(primary))
+    primary.await_followers(1)
+    b = shards.add("b")
+    a.await_status("the new shard", lambda status: status["shard_count"] == 2, follower)
+    for node in primary, follower, b.primary:
+        node.kill()
+    deposed.start(wait=False)
+    eventually("its first polls", lambda: attempt(deposed.ask, "DW.SHARD", "POLL"), lambda reply: reply and "is_primary:1" in reply)
+    primary.start(wait=False)
+    follower.start(wait=False)
+    await_("the primary", lambda: primary.ok("/primary"))
+    says(primary.ask("SET", IN_A, "v"), WAITING)
 
 
 def replaced_shards_that_return_together_serve_nothing(processes):
@@ -177,6 +201,12 @@ def an_old_cluster_with_a_higher_incarnation_does_not_take_over(processes):
     says(dabbawal("shard", "confirm", old.addresses, code=1), f"still runs at {new.addresses}")
     assert new.call("SET", IN_A, "v") == "OK" and old.status()["waiting"]
 
+    dabbawal("erase", new.addresses, IN_A)
+    says(dabbawal("shard", "confirm", old.addresses, "--replace-running", code=1), "has missed 1 erasure")
+    said = dabbawal("shard", "confirm", old.addresses, "--replace-running", "--ignore-erasures")
+    says(said, "takes the place of shard a", f"{new.addresses} was still running", "is confirmed, and serves")
+    assert old.call("SET", IN_A, "v") == "OK" and new.ask("SET", IN_A, "lost") != "OK"
+
 
 def a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing(processes):
     a, b = deploy(Shards(processes), a=1, b=1)
@@ -208,6 +238,7 @@ def the_command_reaches_followers_whose_login_fails(processes):
 
 
 play(after_an_outage_the_shards_wait_for_each_other, one_serving_shard_is_enough, a_serving_node_of_its_own_shard_is_enough,
-     a_primary_without_its_followers_does_not_count, replaced_shards_that_return_together_serve_nothing,
+     a_primary_without_its_followers_does_not_count, a_deposed_primary_that_knows_no_other_shard_clears_nobody,
+     replaced_shards_that_return_together_serve_nothing,
      a_restored_shard_does_not_trust_a_waiting_one, a_removed_shard_that_returns_after_the_last_one_has_left_serves_nothing,
      an_old_cluster_with_a_higher_incarnation_does_not_take_over, the_command_reaches_followers_whose_login_fails)
