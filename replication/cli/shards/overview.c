@@ -150,6 +150,8 @@ static void print_shard(const cJSON *all, const cJSON *s) {
   if (field_is(s, "state", "waiting"))
     printf("  it has restarted, and serves no keys until the other shards have answered; see dabbawal shard serve "
            "--help\n");
+  if (field_is(s, "state", "waiting") && !cJSON_GetArraySize(field_list(s, "waits_for")))
+    puts("  they have answered, but its primary still waits for its own followers");
   cJSON_ArrayForEach(other, field_list(s, "waits_for")) {
     printf("  it waits until a primary of shard %s, with its followers, confirms this cluster\n", other->valuestring);
   }

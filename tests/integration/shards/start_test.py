@@ -110,6 +110,7 @@ def a_primary_without_its_followers_does_not_count(processes):
     b.primary.start()
     b.await_view("its primary", a, lambda view: view["reachable"] and view["epoch"])
     says(b.ask("GET", IN_C), WAITING)
+    says(dabbawal("shard", "status", b.addresses), "waits for its own followers", "a primary of shard a")
     follower.start()
     b.await_status("the end of the wait", lambda status: not status["waiting"])
 

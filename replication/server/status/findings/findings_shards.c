@@ -72,7 +72,7 @@ static void look_at_start(const struct look *l) {
   const struct matches m = find_shards(l, is_awaited);
   if (m.first) sentences_add(f->what, "It lacks the answer of the shard %.32s", field_text(m.first, "name"));
   add_others(f, m);
-  sentences_add(f->advice, "Each of them needs a primary that has its followers. If one cannot start, and nobody has "
+  sentences_add(f->advice, "Every shard needs a primary that has its followers. If one cannot start, and nobody has "
                            "replaced or removed this shard, run `dabbawal shard serve`");
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
 }
