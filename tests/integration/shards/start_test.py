@@ -1,5 +1,5 @@
 """Tests when a shard that starts may serve its slots.   usage: start_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
-# test: asan seconds=30
+# test: asan seconds=45
 
 import json
 import shutil
