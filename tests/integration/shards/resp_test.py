@@ -173,8 +173,10 @@ def nodes_stay_listed(processes):
 
 
 def slot_leaves(processes):
-    shards = Shards(processes, archive=True)
-    (a,), (b,) = shards.start("a", nodes=2), shards.start("b")
+    shards = Shards(processes)
+    a = shards.add("a", nodes=2)
+    b = shards.add("b", "--archive", shards.archive_url("b"), "--archive-interval", "1m")  # so `a` keeps the reservation
+    shards.await_agreement()
     primary, follower, there = a.primary, a.followers[0], moved(HIGH, b.primary)
     stock, queue, stream = (f"{{{HIGH}}}{name}" for name in ("stock", "queue", "stream"))
     once, in_multi, held, revoked, unused = (a.call("DW.TOKEN") for _ in range(5))
