@@ -32,6 +32,11 @@ struct shard_entry {
   bool is_removed;
 };
 
+/* `dabbawal shard remove --force` names a gap that no history has. */
+static inline bool shard_entry_is_removed_by_force(const struct shard_entry *entry) {
+  return entry->is_removed && entry->history.gap_epoch == UINT64_MAX;
+}
+
 /* What this shard does with a slot. The numbers are stored. */
 enum slot_state {
   SLOT_FOREIGN,   /* it has none of the slot's keys */

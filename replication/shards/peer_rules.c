@@ -167,7 +167,7 @@ bool peer_views_equal(const struct shard_view *a, const struct shard_view *b) {
 /* After a removal by force, any node that has not left can still return with its slots. */
 enum removed_polls peer_removed_polls(const struct shard_entry *entry, const struct poll_result *all, size_t count,
                                       uint64_t unreachable_ms) {
-  const bool by_force = peer_is_removed_by_force(entry);
+  const bool by_force = shard_entry_is_removed_by_force(entry);
   size_t strangers = 0;
   for (size_t i = 0; i < count; i++) strangers += all[i].is_stranger;
   if (by_force ? strangers == count : strangers || unreachable_ms >= REMOVED_MS) return POLL_NO_MORE;

@@ -40,11 +40,6 @@ struct shard_view {
   char error[DW_LINK_ERROR_BYTES]; /* why it is not reachable, or empty */
 };
 
-/* `dabbawal shard remove --force` names a gap that no history has. */
-static inline bool peer_is_removed_by_force(const struct shard_entry *entry) {
-  return entry->is_removed && entry->history.gap_epoch == UINT64_MAX;
-}
-
 /* Copies the cached view of a shard, given its entry in a map of this node. Takes a short lock, and does no I/O. */
 void shard_peers_view(dw_engine *, const struct shard_entry *, struct shard_view *out);
 /* Rises whenever a view changes, except for its `applied_lsn`, `seen_ms` and `error`. Read it before the views that you

@@ -315,7 +315,7 @@ static void poll_shard(struct poller *p, size_t index, struct pollfd *fds, bool 
                            .round_ms = is_missed ? p->tick_ms : p->round_ms,
                            .needs_slots = p->is_primary};
   if (w->polls_as == POLL_SLOWLY) step.round_ms = p->now_ms - p->now_ms % SLOW_ROUND_MS;
-  step.sends_map = p->is_primary && peer_is_removed_by_force(&w->entry) && shard_is_confirmed(step.e);
+  step.sends_map = p->is_primary && shard_entry_is_removed_by_force(&w->entry) && shard_is_confirmed(step.e);
   if (!is_own) step.fetch = w->state.view.is_reachable ? FETCH_PRIMARYS_MAP : FETCH_ANY_MAP;
   if (waits && is_own) step.needs = NEEDS_CLEARED_NODE;
   if (waits && !is_own)

@@ -94,6 +94,22 @@ def redirects(processes):
         assert node.call("CLUSTER", "SLOTS")[0][2] == [HOST, follower.resp, follower.call("CLUSTER", "MYID"), []]
 
 
+def former_primary_never_names_itself_again(processes):
+    (a,) = Shards(processes).start("a", nodes=2)
+    old, new = a.primary, a.followers[0]
+    for _ in range(4):
+        with old.connect() as c, concurrent.futures.ThreadPoolExecutor() as pool:
+            c.call("READONLY")
+            switchover, named = pool.submit(dabbawal, "switchover", old.address, new.address, *patiently(new)), []
+            while not switchover.done():
+                named.append(c.call("CLUSTER", "SLOTS")[0][2][1])
+            switchover.result()
+            eventually("the new role", lambda c=c, named=named: named.append(c.call("CLUSTER", "SLOTS")[0][2][1]) or c.call("ROLE"),
+                       lambda role: role[0] == "slave" and role[3] == "connected")
+        assert old.resp not in named[named.index(new.resp):]
+        old, new = new, old
+
+
 def fenced_primary(processes):
     (a,) = Shards(processes).start("a", nodes=3)
     old, followers = a.primary, a.followers
@@ -302,4 +318,4 @@ def publish(processes):
         says(narrow.ask("DW.RELAY", ""), "NOPERM", "all channels")
 
 
-play(redirects, fenced_primary, candidate_waits, topology, nodes_stay_listed, slot_leaves, hand_over, stalled_hand_over, publish)
+play(redirects, former_primary_never_names_itself_again, fenced_primary, candidate_waits, topology, nodes_stay_listed, slot_leaves, hand_over, stalled_hand_over, publish)

@@ -5,6 +5,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/shard/shard.h"
+#include "replication/membership/members.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/role.h"
@@ -67,7 +68,7 @@ bool topology_primary(struct conn *c, const struct shard_map *map, unsigned inde
   shard_peers_view(c->s->e, &map->shards[index], &view);
   if (!view.is_reachable) shard_peers_poll_now(c->s->e);
   /* A shard that has given its slots away knows their owners, for as long as it runs. */
-  if (peer_is_removed_by_force(&map->shards[index]) || (map->shards[index].is_removed && !view.is_reachable))
+  if (shard_entry_is_removed_by_force(&map->shards[index]) || (map->shards[index].is_removed && !view.is_reachable))
     return false;
   return address_split(view.primary.address, out->host, &out->port);
 }
@@ -92,8 +93,17 @@ static struct shard_node node_at(uint64_t id, const char *address, dw_lsn applie
   return node;
 }
 
+/* A former primary names no successor between its demotion and its first contact with it. It has already redirected
+ * clients to the node that it has voted for. */
+static void name_successor(dw_engine *e, const dw_status *v, struct shard_view *view) {
+  struct msg_members known;
+  members_known_get(e, &known);
+  const struct msg_member *successor = v->promised_node != v->node_id ? members_find(&known, v->promised_node) : NULL;
+  if (successor && successor->client[0]) view->primary = node_at(successor->node_id, successor->client, 0);
+}
+
 /* The cached view may be older than a change of roles, but it must not contradict a MOVED reply. */
-static void update_primary(const dw_status *v, struct shard_view *view) {
+static void update_primary(dw_engine *e, const dw_status *v, struct shard_view *view) {
   const char *address = primary_in(v);
   if (view_is_master(v)) {
     view->primary = node_at(v->node_id, address, v->applied_lsn);
@@ -101,6 +111,8 @@ static void update_primary(const dw_status *v, struct shard_view *view) {
     view->is_reachable = true;
   } else if (*address && strcmp(address, view->primary.address) != 0) {
     view->primary = node_at(v->primary_node, address, 0);
+  } else if (!*address && view->primary.id == v->node_id) {
+    name_successor(e, v, view);
   }
 }
 
@@ -112,7 +124,7 @@ static bool is_primary_of(const struct shard_view *view, const struct shard_node
 void topology_shard(struct conn *c, const struct shard_map *map, unsigned index, struct cluster_shard *out) {
   struct shard_view view;
   shard_peers_view(c->s->e, &map->shards[index], &view);
-  if (index == map->self) update_primary(loop_view(c->l, true), &view);
+  if (index == map->self) update_primary(c->s->e, loop_view(c->l, true), &view);
   if (!view.is_reachable) shard_peers_poll_now(c->s->e);
   out->count = 0;
   out->term = epoch_term(view.epoch);
