@@ -11,6 +11,7 @@
 #include "engine/core/live_options.h"
 #include "engine/core/store_ref.h"
 #include "engine/erasure/id_list.h"
+#include "engine/erasure/interface/parts.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "engine/shard/shard.h"
@@ -260,6 +261,7 @@ struct request {
   struct cleanup deletes;      /* must be first */
   struct slice name, scanning; /* the second is the prefix of the current scan */
   bool prefix, shard_only;
+  const uint8_t *tag;           /* may be NULL */
   bool unprotected;             /* an unknown peer can be promoted without the record */
   struct awaited_commit commit; /* of the record; its LSN is 0 unless it was logged */
   unsigned passes;              /* the finished passes over the keys */
@@ -418,6 +420,7 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   if (rc == DW_OK) rc = cipher_load();
   if (rc == DW_OK) rc = env->ops->random(env, &q->record.id, sizeof q->record.id);
   if (!q->name.n) q->record.id = erasure_id_with(q->record.id, PURGE_ID_SUFFIX);
+  if (q->tag) part_set_tag(&q->record.id, q->tag);
   if (rc == DW_OK) rc = env->ops->random(env, q->record.secret, sizeof q->record.secret);
   if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);
   if (rc == DW_OK) rc = engine_format_ahead(e, true);
@@ -449,8 +452,8 @@ int erasure_purge_files(dw_engine *e) {
   return erase(e, NULL, &q);
 }
 
-int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {
-  CANCEL_GUARD;
+int erasure_erase_part(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags,
+                       const uint8_t *tag, dw_erasure *out) {
   if (!e || (klen && !key)) return dw_fail_null("dw_erase", e ? "the key" : "the engine");
   if (engine_ours(e)) return DW_INVALID;
   if (flags & ~(DW_ERASE_PREFIX | DW_ERASE_SHARD)) return dw_fail(DW_INVALID, "dw_erase: unknown flags 0x%x", flags);
@@ -461,6 +464,7 @@ int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t k
                       .name = {key, klen},
                       .prefix = flags & DW_ERASE_PREFIX,
                       .shard_only = flags & DW_ERASE_SHARD,
+                      .tag = tag,
                       .record = {.stage = ERASURE_DELETED}};
   const unsigned call = engine_call_begin(e);
   const int rc = explain_outcome(erase(e, wo, &q), &q);
@@ -468,4 +472,9 @@ int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t k
   if (out && q.commit.lsn) describe(&q.record, &(struct erasure_facts){0}, out);
   engine_call_end(e, call);
   return rc;
+}
+
+int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {
+  CANCEL_GUARD;
+  return erasure_erase_part(e, wo, key, klen, flags, NULL, out);
 }

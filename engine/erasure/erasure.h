@@ -53,6 +53,9 @@ int erasures_reapply(dw_engine *, const struct erasure_set *later, struct concur
 /* Begins an erasure that names no key. All nodes then purge their files of everything that has been deleted, and the
  * tokens lose their replies. Blocks like dw_erase, and has its errors. */
 int erasure_purge_files(dw_engine *);
+/* Like dw_erase. The tag may be NULL; see part_set_tag in interface/parts.h. */
+int erasure_erase_part(dw_engine *, const dw_write_options *, const void *key, size_t klen, unsigned flags,
+                       const uint8_t *tag, dw_erasure *out);
 /* This node has purged its files of everything that was deleted before the commit with this LSN. */
 dw_lsn erasures_purged_lsn(dw_engine *);
 /* Stores what another node has reported for itself and its own followers. */

@@ -68,11 +68,6 @@ static inline struct hash128 erasure_id_with(struct hash128 id, const char *suff
   memcpy(id.b + 8, suffix, 8);
   return id;
 }
-/* The first half is inverted, so that older releases pass the record on but do not act on it. */
-static inline struct hash128 erasure_replacement_id(struct hash128 cluster) {
-  put_u64(cluster.b, ~get_u64(cluster.b));
-  return erasure_id_with(cluster, REMOVAL_ID_SUFFIX);
-}
 bool erasure_id_text_ends(const char *id_in_hex, const char *suffix);
 static inline bool erasure_id_is_purge(const struct hash128 *id) {
   return erasure_id_ends(id, PURGE_ID_SUFFIX);

@@ -36,6 +36,10 @@ typedef struct {
   int (*progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);
   dw_log_fn log;
   void *arg;
+  /* --successors: the ids of the clusters that have replaced this shard, in hex and separated by commas, or "none". It
+   * is borrowed during the call, and may be NULL. If it is needed or wrong, dw_restore returns DW_INVALID, and the
+   * message says why. */
+  const char *successors;
 } dw_restore_options;
 
 /* The struct grows at its end. */

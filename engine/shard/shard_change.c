@@ -113,23 +113,23 @@ static struct holder holder_of(const struct shard_map *m, unsigned i) {
 static int note_replacement(struct write_view *v, const struct shard_map *m, const struct shard_entry *now,
                             const struct hash128 *cluster, dw_batch *out) {
   if (hash128_eq(cluster, &now->history.cluster_id)) return DW_OK;
-  return inherited_note_departure(v, out, DEPARTURE_REPLACED, cluster, &m->deployment, now->incarnation);
+  return inherited_note_event(v, out, SHARD_WAS_REPLACED, cluster, &m->deployment, now->incarnation);
 }
 
 /* A name can go to another cluster, so the map alone would forget the earlier one. A new shard learns of earlier
- * removals from its first move, which also tells it their times. */
-static int note_removals(struct write_view *v, const struct shard_step *step, const struct shard_map *m,
-                         const struct holder before[MAX_SHARDS], dw_batch *out) {
+ * removals from its first move, which also tells it their times. The first shard's record tells a restore to a time
+ * before SHARD_INIT that the data became a deployment's. Any step adds it, because older releases have not. */
+static int note_events(struct write_view *v, const struct shard_step *step, const struct shard_map *m,
+                       const struct holder before[MAX_SHARDS], dw_batch *out) {
   const struct hash128 own = engine_cluster_id(write_view_engine(v));
-  int rc = DW_OK;
+  int rc = hash128_eq(&own, &m->deployment) ? inherited_note_event(v, out, SHARD_WAS_FIRST, &own, &own, 0) : DW_OK;
   for (unsigned i = 0; rc == DW_OK && i < m->count; i++) {
     const struct shard_entry *now = &m->shards[i];
     if (before[i].is_present && !hash128_eq(&before[i].cluster, &own))
       rc = note_replacement(v, m, now, &before[i].cluster, out);
     if (rc || before[i].was_removed || !now->is_removed || hash128_eq(&now->history.cluster_id, &own)) continue;
-    const bool is_forced = now->history.gap_epoch == UINT64_MAX;
-    rc = inherited_note_departure(v, out, DEPARTURE_REMOVED, &now->history.cluster_id, &m->deployment,
-                                  is_forced ? now->incarnation : 0);
+    rc = inherited_note_event(v, out, SHARD_WAS_REMOVED, &now->history.cluster_id, &m->deployment,
+                              shard_entry_is_removed_by_force(now) ? now->incarnation : 0);
   }
   /* An old backup does not know the cluster that has had its name since. */
   for (size_t k = 0; rc == DW_OK && step->kind == SHARD_REPLACE && k < step->others_n; k++) {
@@ -154,7 +154,7 @@ int shard_decide(void *arg, struct write_view *v, dw_batch *out) {
   for (unsigned i = 0; rc == DW_OK && i < MAX_SHARDS; i++) holders[i] = holder_of(m, i);
   if (rc == DW_OK) rc = shard_map_step(m, step, history, write_view_lsn(v));
   if (rc == DW_OK && clears && shard_map_names(m, history)) shard_clear(write_view_engine(v));
-  if (rc == DW_OK) rc = note_removals(v, step, m, holders, out);
+  if (rc == DW_OK) rc = note_events(v, step, m, holders, out);
   if (rc == DW_OK) rc = shard_map_encode(m, &after);
   const bool is_same = slice_equal(buf_slice(&before), buf_slice(&after));
   if (rc == DW_OK && !(is_same && (is_repeatable(step) || !before.len))) rc = shard_map_put(v, m, out);

@@ -56,7 +56,8 @@ int shard_map_step(struct shard_map *, const struct shard_step *, struct shard_h
 /* Returns true if the first version of an entry takes the name away from the history of the second. */
 bool shard_entry_replaces(const struct shard_entry *, const struct shard_entry *);
 /* Returns true if the second map shows that the first one's shard has not been replaced. It must come from a confirmed
- * shard that the first knows, name the first's cluster, and have no new, replaced or removed shard for it to learn. */
+ * shard that the first knows, name the first's cluster, and tell it of no new shard, replacement or removal by force.
+ */
 bool shard_map_agrees(const struct shard_map *, const struct shard_map *sender);
 
 #endif

@@ -16,7 +16,13 @@ int inherited_export(struct slice key, struct slice value, dw_batch *out);
 /* On the target. Returns true if inherited_export could have made this put. Pure. */
 bool inherited_is_valid(struct slice key, struct slice value);
 
-enum departure_kind { DEPARTURE_REMOVED, DEPARTURE_REPLACED };
+/* Returns the id of the erasure of which the record is a copy. For any other record, and for a copy that an older
+ * release has made, it returns the record's own id. Pure. */
+struct hash128 inherited_original_id(const struct erasure *);
+
+/* The first two are departures. The third means that the cluster has begun a deployment with its data. */
+enum shard_event { SHARD_WAS_REMOVED, SHARD_WAS_REPLACED, SHARD_WAS_FIRST };
+struct hash128 inherited_event_id(enum shard_event, struct hash128 cluster); /* pure */
 /* The record of a cluster that has lost its place in a deployment. */
 struct shard_departure {
   struct hash128 deployment;
@@ -27,7 +33,7 @@ struct shard_departure inherited_departure_of(const struct erasure *); /* its id
 
 /* These two are for decide functions, and do nothing if the cluster has the record. Errors: those of write_view_get. */
 int inherited_adopt(struct write_view *, dw_batch *out, struct slice key, struct slice value);
-int inherited_note_departure(struct write_view *, dw_batch *out, enum departure_kind, const struct hash128 *cluster,
-                             const struct hash128 *deployment, uint32_t incarnation);
+int inherited_note_event(struct write_view *, dw_batch *out, enum shard_event, const struct hash128 *cluster,
+                         const struct hash128 *deployment, uint32_t incarnation);
 
 #endif

@@ -16,12 +16,20 @@ int inherited_export(struct slice key, struct slice value, dw_batch *out) {
   if (rc || own.remote || erasure_id_is_purge(&own.id)) return rc;
   struct erasure r = {.id = erasure_id_with(own.id, INHERITED_ID_SUFFIX),
                       .prefix_len = own.prefix_len,
+                      .keys = get_u64(own.id.b + 8),
                       .requested_ms = own.requested_ms,
                       .recorded_ms = own.recorded_ms};
   memcpy(r.secret, own.secret, sizeof r.secret);
   memcpy(r.digest, own.digest, sizeof r.digest);
   return batch_put_in(out, NS_ERASURES, erasure_key(RECORD_INHERITED, &r.id, new_key).data, ERASURE_KEY_BYTES, bytes,
                       erasure_encode(&r, bytes));
+}
+
+struct hash128 inherited_original_id(const struct erasure *r) {
+  struct hash128 id = r->id;
+  /* A restore of an older release stores a copy as its own record, with the number of keys that it has deleted. */
+  if (erasure_id_ends(&id, INHERITED_ID_SUFFIX) && r->keys && !r->recorded_lsn) put_u64(id.b + 8, r->keys);
+  return id;
 }
 
 bool inherited_is_valid(struct slice key, struct slice value) {
@@ -37,12 +45,18 @@ int inherited_adopt(struct write_view *v, dw_batch *out, struct slice key, struc
   return rc == DW_NOT_FOUND ? batch_put_in(out, NS_ERASURES, key.data, key.n, value.data, value.n) : rc;
 }
 
-int inherited_note_departure(struct write_view *v, dw_batch *out, enum departure_kind kind,
-                             const struct hash128 *cluster, const struct hash128 *deployment, uint32_t incarnation) {
+/* The first half differs for each event, so older releases pass a new kind of event on but do not act on it. */
+struct hash128 inherited_event_id(enum shard_event event, struct hash128 cluster) {
+  const uint64_t half = get_u64(cluster.b);
+  put_u64(cluster.b, event == SHARD_WAS_REPLACED ? ~half : event == SHARD_WAS_FIRST ? half ^ UINT32_MAX : half);
+  return erasure_id_with(cluster, REMOVAL_ID_SUFFIX);
+}
+
+int inherited_note_event(struct write_view *v, dw_batch *out, enum shard_event event, const struct hash128 *cluster,
+                         const struct hash128 *deployment, uint32_t incarnation) {
   uint8_t key[ERASURE_KEY_BYTES], bytes[ERASURE_RECORD_MAX_BYTES];
   struct env *env = engine_env(write_view_engine(v));
-  struct erasure r = {.id = kind == DEPARTURE_REPLACED ? erasure_replacement_id(*cluster)
-                                                       : erasure_id_with(*cluster, REMOVAL_ID_SUFFIX),
+  struct erasure r = {.id = inherited_event_id(event, *cluster),
                       .keys = incarnation,
                       .requested_ms = env->ops->wall_ns(env) / NS_PER_MS,
                       .recorded_ms = write_view_now_ms(v)};

@@ -308,8 +308,9 @@ static void say_prepared(struct run *r, const struct buf *ids) {
 
 static int add_other_erasures(void *arg, dw_engine *shard, struct restore_dir_end *end) {
   struct run *r = arg;
-  if (restore_others_check(r->env, r->bucket, r->opt, r->plan.stop_ns / NS_PER_MS, shard, end))
-    say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
+  const int rc = restore_others_check(r->env, r->bucket, r->opt, r->plan.stop_ns / NS_PER_MS, shard, end);
+  if (rc == DW_CONFLICT) return dw_fail(DW_INVALID, "%s", dw_error_keep().text); /* it is not about timelines */
+  if (rc) say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
   return goes_on(r);
 }
 
@@ -472,7 +473,8 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
                 struct restore_report *report) {
   struct run r = {.env = env, .bucket = bucket, .opt = opt, .report = report};
   *report = (struct restore_report){0};
-  int rc = dir ? restore_dir_check(env, dir) : DW_OK;
+  int rc = restore_check_successors(opt->successors);
+  if (rc == DW_OK && dir) rc = restore_dir_check(env, dir);
   if (rc == DW_OK) rc = bases_list(bucket, &opt->cluster, opt->say, opt->arg, &r.bases);
   if (rc == DW_OK) rc = catalog_load(&r.catalog, bucket, &opt->cluster, 0);
   if (rc == DW_OK) restore_tighten_base_times(&r.catalog, &r.bases);

@@ -24,7 +24,8 @@ struct restore_options {
                  backup */
   const struct key_source
       *key; /* of the master key; may be NULL. With it, the result is always encrypted, except for `rejoin` */
-  uint64_t round_bytes; /* how much log is on disk at a time; 0 means RESTORE_DIR_ROUND_BYTES */
+  const char *successors; /* as in dw_restore_options */
+  uint64_t round_bytes;   /* how much log is on disk at a time; 0 means RESTORE_DIR_ROUND_BYTES */
   /* Both callbacks may be NULL. `say` receives damaged, missing and foreign objects, commits on other timelines, and
    * the timelines to choose from. `progress` works as in dw_backup_options, and counts the bytes of the base backup
    * and the log. */

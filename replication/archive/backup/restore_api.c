@@ -41,6 +41,7 @@ static int restore(const char *url, const char *dir, dw_restore_options *o, stru
       .go_on = o->go_on != 0,
       .dry_run = o->dry_run != 0,
       .key = o->master_key ? &key : NULL,
+      .successors = o->successors,
       .say = say,
       .progress = progress,
       .arg = o};

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/erasure/interface/parts.h"
 #include "engine/shard/shard.h"
 #include "replication/archive/log/catalog.h"
 #include "replication/archive/log/removed_shards.h"
@@ -13,9 +14,9 @@
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
-#define SAME_TIME_MS                                                                                                   \
-  60000u /* two shards record one event within this time, including the difference of their clocks                     \
-          */
+#define RECENT_MS 600000u /* a shard whose last archived commit is older may have stopped using the archive */
+#define BRING_ERASURES "run `dabbawal backup %s --from NODE` with a node of a running shard, and restore again"
+#define ID_DIGITS ((size_t)32)
 
 struct cluster {
   struct archived_cluster archived;
@@ -23,6 +24,7 @@ struct cluster {
   bool is_known;     /* the restored map names it as a shard, so it is not a copy */
   bool is_member;    /* it has been a shard of the restored deployment, or is a copy of one */
   bool is_doubtful;  /* it may be a copy for tests */
+  bool needs_choice; /* it is doubtful, and its erasures would be applied otherwise */
   bool is_successor; /* it has recorded `departure` for the restored data */
   struct shard_departure departure;
   /* These two are set only for members. */
@@ -53,10 +55,6 @@ __attribute__((format(printf, 2, 3))) static void say(const struct survey *s, co
   vsnprintf(line, sizeof line, fmt, ap);
   va_end(ap);
   if (s->opt->say) s->opt->say(s->opt->arg, line);
-}
-
-static bool is_same_time(uint64_t a_ms, uint64_t b_ms) {
-  return greatest(a_ms, b_ms) - least(a_ms, b_ms) <= SAME_TIME_MS;
 }
 
 /* ---- reading --------------------------------------------------------------------------------------- */
@@ -135,26 +133,62 @@ static int read_cluster(struct survey *s, struct cluster *c) {
 
 /* ---- copies for tests ------------------------------------------------------------------------------ */
 
-static bool is_witnessed(struct survey *s, const struct cluster *departed, uint64_t wall_ms) {
-  struct shard_departure d;
+int restore_check_successors(const char *list) {
+  struct hash128 id;
+  if (!list || strcmp(list, "none") == 0) return DW_OK;
+  for (const char *next = list; archive_name_hash(&next, ',', &id);) list = next;
+  if (archive_name_hash(&list, '\0', &id)) return DW_OK;
+  return dw_fail(DW_INVALID, "the successors must be full cluster ids, separated by commas, or the word none");
+}
+
+static bool is_named(const struct survey *s, const struct cluster *c) {
+  char id[ID_DIGITS + 1];
+  hash128_hex(&c->archived.id, id);
+  return s->opt->successors && strstr(s->opt->successors, id);
+}
+
+static bool is_witnessed(struct survey *s, const struct erasure *departure) {
+  const uint64_t ms = inherited_departure_of(departure).wall_ms;
   EACH_CLUSTER(c, s) {
-    if (c->is_known && removed_shard_departure(&c->archived.records, &departed->archived.id, &d) &&
-        is_same_time(d.wall_ms, wall_ms))
+    const struct erasure *same = c->is_known ? erasure_set_find(&c->archived.records, &departure->id) : NULL;
+    const uint64_t same_ms = same ? inherited_departure_of(same).wall_ms : 0;
+    if (same && greatest(ms, same_ms) - least(ms, same_ms) <= SAME_EVENT_MS) return true;
+  }
+  return false;
+}
+
+/* A copy that is confirmed in an isolated network replaces shards, or removes them by force. Only it records that. */
+static bool may_be_copy(struct survey *s, const struct cluster *c) {
+  for (size_t i = 0; !c->is_known && i < erasure_set_count(&c->archived.records); i++) {
+    const struct erasure *r = erasure_set_at(&c->archived.records, i);
+    if (erasure_id_ends(&r->id, REMOVAL_ID_SUFFIX) && inherited_departure_of(r).incarnation && !is_witnessed(s, r))
       return true;
   }
   return false;
 }
 
-/* A copy that is confirmed in an isolated network replaces or removes shards that go on. Only it records that. */
-static bool may_be_copy(struct survey *s, const struct cluster *c) {
-  struct shard_departure d;
-  EACH_CLUSTER(original, s) {
-    if (!c->is_known && original->is_member &&
-        removed_shard_departure(&c->archived.records, &original->archived.id, &d) && d.incarnation &&
-        original->end_ms > d.wall_ms && !is_witnessed(s, original, d.wall_ms))
-      return true;
+/* The erasures of a copy would delete keys that must stay, and without those of a real successor, erased keys return.
+ */
+static int check_choice(struct survey *s) {
+  char ids[4 * (ID_DIGITS + 1)] = "";
+  size_t n = 0, named = 0;
+  EACH_OTHER(c, s) {
+    named += is_named(s, c);
+    if (!c->needs_choice || n == sizeof ids) continue;
+    if (n) ids[n - 1] = ',';
+    hash128_hex(&c->archived.id, ids + n);
+    n += ID_DIGITS + 1;
   }
-  return false;
+  if (s->opt->successors && named < (strlen(s->opt->successors) + 1) / (ID_DIGITS + 1))
+    return dw_fail(DW_CONFLICT,
+                   "each successor must be another cluster of this archive; `dabbawal backups` lists them");
+  if (s->opt->successors || !n) return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "these clusters have erased keys, and the archive does not show whether they have replaced this shard "
+                 "or are copies for tests: %s. Run the command again with --successors and the ids of the real "
+                 "replacements, which erases those keys here too. If all are copies, give --successors none, which "
+                 "keeps the keys",
+                 ids);
 }
 
 /* ---- the erasures of one cluster ------------------------------------------------------------------- */
@@ -185,102 +219,73 @@ static bool follows(const struct erasure *r, const struct shard_departure *d) {
   return r->requested_ms >= (is_taken_over(r) ? greatest(d->wall_ms, d->commit_ms) : d->commit_ms);
 }
 
-/* An erasure that must be reported, unless the restored cluster has a part of it. */
-struct part {
-  uint64_t ms;
-  uint32_t prefix_len;
-  bool is_paired, is_harmless;
-  struct hash128 id;
-};
-
-static int add_part(struct buf *parts, const struct erasure *r, bool is_harmless) {
-  return buf_append(parts, &(struct part){r->requested_ms, r->prefix_len, false, is_harmless, r->id},
-                    sizeof(struct part));
+/* Returns true for an erasure that names keys, or a copy of one. */
+static bool names_keys(const struct erasure *r) {
+  return !erasure_id_is_special(&r->id) || erasure_id_ends(&r->id, INHERITED_ID_SUFFIX);
 }
 
-static int by_length_and_time(const void *x, const void *y) {
-  const struct part *a = x, *b = y;
-  if (a->prefix_len != b->prefix_len) return a->prefix_len < b->prefix_len ? -1 : 1;
-  return (a->ms > b->ms) - (a->ms < b->ms);
+static bool has_record(const struct cluster *c, const struct erasure *r) {
+  const struct hash128 id = inherited_original_id(r);
+  return !erasure_id_is_special(&id) && erasure_set_find(&c->archived.records, &id);
 }
 
-/* Each shard has its own secret, so only the length and the time show that two records are parts of one erasure. */
-static void pair_parts(struct part *theirs, size_t their_count, struct part *own, size_t own_count) {
-  if (!their_count || !own_count) return;
-  qsort(theirs, their_count, sizeof *theirs, by_length_and_time);
-  qsort(own, own_count, sizeof *own, by_length_and_time);
-  for (size_t i = 0, k = 0; i < their_count && k < own_count;) {
-    if (theirs[i].prefix_len == own[k].prefix_len && is_same_time(theirs[i].ms, own[k].ms))
-      theirs[i++].is_paired = true, k++;
-    else if (by_length_and_time(&theirs[i], &own[k]) < 0)
-      i++;
-    else
-      k++;
-  }
+static int add_part(struct buf *parts, const struct erasure *r, bool is_covered) {
+  const struct part_record p = {inherited_original_id(r), r->recorded_lsn, r->requested_ms, r->prefix_len, is_covered};
+  return buf_append(parts, &p, sizeof p);
 }
 
-static int report_unpaired(const struct survey *s, const struct cluster *c, struct buf *parts, struct buf *unapplied) {
+/* Reports the parts of the other cluster that neither the restored one has, nor the erasures that are applied. */
+static int report_missed(const struct survey *s, const struct cluster *c, struct buf *parts, struct buf *unapplied) {
   const struct erasure_set *records = &s->all->archived.records;
-  struct part *theirs = (struct part *)(void *)parts->data;
-  const size_t count = parts->len / sizeof *theirs;
   struct buf own = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(records); i++) {
     const struct erasure *r = erasure_set_at(records, i);
-    if (!erasure_id_is_special(&r->id) && !erasure_set_find(&c->archived.records, &r->id)) rc = add_part(&own, r, true);
+    if (names_keys(r) && !erasure_set_find(&c->archived.records, &r->id)) rc = add_part(&own, r, true);
   }
   /* A shard that was added after the departure has not recorded it, but has parts of the erasures that are applied. */
-  for (size_t i = 0; rc == DW_OK && !c->is_successor && i < erasure_set_count(&s->chosen); i++)
+  for (size_t i = 0; rc == DW_OK && (!c->is_successor || c->is_doubtful) && i < erasure_set_count(&s->chosen); i++)
     rc = add_part(&own, erasure_set_at(&s->chosen, i), true);
-  pair_parts(theirs, count, (struct part *)(void *)own.data, own.len / sizeof *theirs);
-  for (size_t i = 0; rc == DW_OK && i < count; i++)
-    if (!theirs[i].is_paired && !theirs[i].is_harmless)
-      rc = buf_append(unapplied, &(struct erasure_name){c->archived.id, theirs[i].id}, sizeof(struct erasure_name));
+  parts_match(parts, &own);
+  for (size_t i = 0; rc == DW_OK && i < parts_count(parts); i++)
+    if (!parts_at(parts, i)->is_covered)
+      rc = buf_append(unapplied, &(struct erasure_name){c->archived.id, parts_at(parts, i)->id},
+                      sizeof(struct erasure_name));
   buf_free(&own);
   return rc;
 }
 
-/* A restored cluster has no part of the erasures that its original makes before the confirmation. */
-static bool may_be_original(const struct survey *s, const struct cluster *c) {
-  const struct hash128 replacement = erasure_replacement_id(c->archived.id);
-  return hash128_eq(&s->map->shards[s->map->self].history.cluster_id, &c->archived.id) ||
-         erasure_set_find(&s->all->archived.records, &replacement);
+/* The restored cluster stores the record under the original's id, which has the tag. */
+static int choose(struct survey *s, struct erasure r) {
+  r.id = inherited_original_id(&r);
+  r.recorded_lsn = UINT64_MAX; /* it follows all restored commits */
+  return erasure_set_add(&s->chosen, &r);
 }
 
-/* For an erasure from before any departure. The restored cluster has a part of it, or was added later. */
-static bool is_covered(const struct survey *s, const struct cluster *c, const struct erasure *r, bool has_all_parts) {
-  const struct archived_cluster *own = &s->all->archived;
-  const struct hash128 copy = erasure_id_with(r->id, INHERITED_ID_SUFFIX);
-  if (erasure_set_find(&own->records, &copy)) return true;
-  return c->is_member && !may_be_original(s, c) && (has_all_parts || r->requested_ms + SAME_TIME_MS < s->all->end_ms);
-}
-
-static bool is_foreign_erasure(const struct survey *s, const struct erasure *r) {
-  if (erasure_id_is_special(&r->id)) return erasure_id_ends(&r->id, INHERITED_ID_SUFFIX);
-  return !erasure_set_find(&s->all->archived.records, &r->id);
-}
-
-static int sort_erasures(struct survey *s, const struct cluster *c, struct buf *unapplied) {
+static int sort_erasures(struct survey *s, struct cluster *c, struct buf *unapplied) {
   const bool is_back = c->is_successor && has_returned(s, &c->departure);
   const bool has_all_parts = c->is_member && has_purged_since(s);
   /* Only the clocks show that an erasure follows the data of a cluster that has returned, so this leaves a margin. */
-  const uint64_t first_ms = !is_back ? 0 : has_all_parts ? s->point_ms : s->all->end_ms + SAME_TIME_MS;
-  struct buf parts = {0};
+  const uint64_t first_ms = !is_back ? 0 : has_all_parts ? s->point_ms : s->all->end_ms + SAME_EVENT_MS;
+  struct buf parts = {0}, doubted = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&c->archived.records); i++) {
-    struct erasure r = *erasure_set_at(&c->archived.records, i);
-    if (!is_foreign_erasure(s, &r)) continue;
-    const bool is_later = c->is_successor && follows(&r, &c->departure);
-    r.recorded_lsn = UINT64_MAX; /* it follows all restored commits */
-    if (is_later && !c->is_doubtful && r.requested_ms >= first_ms)
-      rc = erasure_set_add(&s->chosen, &r);
+    const struct erasure *r = erasure_set_at(&c->archived.records, i);
+    if (!names_keys(r) || has_record(s->all, r)) continue;
+    const bool is_later = c->is_successor && follows(r, &c->departure);
+    if (is_later && r->requested_ms >= first_ms)
+      rc = c->is_doubtful ? add_part(&doubted, r, false) : choose(s, *r);
     else if (is_later) /* a shard that has removed itself can return only without keys */
-      rc = add_part(&parts, &r, !c->is_doubtful && !c->departure.incarnation && r.requested_ms < s->point_ms);
-    else if (c->is_member ? !is_taken_over(&r) : !erasure_id_is_special(&r.id))
-      rc = add_part(&parts, &r, is_covered(s, c, &r, has_all_parts));
+      rc = add_part(&parts, r, !c->is_doubtful && !c->departure.incarnation && r->requested_ms < s->point_ms);
+    else if (c->is_member ? !is_taken_over(r) : !erasure_id_is_special(&r->id))
+      rc = add_part(&parts, r, has_all_parts);
   }
-  if (rc == DW_OK) rc = report_unpaired(s, c, &parts, unapplied);
+  const size_t reported = unapplied->len;
+  if (rc == DW_OK) rc = report_missed(s, c, &doubted, unapplied);
+  c->needs_choice = unapplied->len > reported;
+  if (rc == DW_OK) rc = report_missed(s, c, &parts, unapplied);
   buf_free(&parts);
+  buf_free(&doubted);
   return rc;
 }
 
@@ -294,21 +299,11 @@ static int report_unread(const struct cluster *c, struct buf *unapplied) {
   return rc;
 }
 
-static int check_cluster(struct survey *s, const struct cluster *c, struct buf *unapplied) {
-  const size_t chosen = erasure_set_count(&s->chosen);
-  char id[33];
+static int check_cluster(struct survey *s, struct cluster *c, struct buf *unapplied) {
   const bool has_departure = lists_own_departure(s, c);
   if (has_departure && !c->is_successor) return DW_OK; /* the restored data has never been that deployment's */
-  int rc = sort_erasures(s, c, unapplied);
-  if (rc == DW_OK && !has_departure) rc = report_unread(c, unapplied);
-  hash128_hex(&c->archived.id, id);
-  if (erasure_set_count(&s->chosen) > chosen && !c->is_known && c->departure.incarnation &&
-      !is_witnessed(s, s->all, c->departure.wall_ms))
-    say(s,
-        "cluster %s has taken over from this shard at %s, so the restore applies its later erasures. If it is only a "
-        "copy for tests, run `dabbawal archive retire %s --cluster %s`, and restore again",
-        id, rfc3339_format(c->departure.wall_ms * NS_PER_MS).text, s->bucket->url, id);
-  return rc;
+  const int rc = sort_erasures(s, c, unapplied);
+  return rc || has_departure ? rc : report_unread(c, unapplied);
 }
 
 /* Several clusters can have one erasure, or copies of it, whose ids share the first half. */
@@ -330,28 +325,40 @@ static bool is_archiving(struct survey *s, const struct cluster *c) {
     if (other->is_member && !other->is_doubtful && archived_cluster_lists_departure(&other->archived, &c->archived.id))
       return false;
   }
-  return c->has_log && !lists_purge(c);
+  return c->has_log && !lists_purge(c) && c->end_ms + RECENT_MS > s->env->ops->wall_ns(s->env) / NS_PER_MS;
 }
 
-static void warn_if_incomplete(struct survey *s) {
-  bool has_departed = has_purged_since(s), is_unrelated = false;
+static bool was_first_shard(const struct survey *s) {
+  return archived_cluster_lists(&s->all->archived, inherited_event_id(SHARD_WAS_FIRST, s->opt->cluster));
+}
+
+/* No archive can show that it is complete, because shards may leave it without a trace. So this is never silent about
+ * the data of a deployment. */
+static void say_what_may_lack(struct survey *s) {
+  bool has_departed = has_purged_since(s), is_unrelated = false, is_current = false;
   uint64_t end_ms = 0;
   EACH_OTHER(c, s) {
     has_departed |= c->is_successor && !c->is_doubtful && !has_returned(s, &c->departure);
     is_unrelated |= !s->map->count && !c->is_successor && lists_own_departure(s, c);
   }
-  if (is_unrelated || (s->map->count ? s->map->shards[s->map->self].is_removed : !has_departed)) return;
+  if (s->map->count ? s->map->shards[s->map->self].is_removed : !was_first_shard(s) && (is_unrelated || !has_departed))
+    return;
   EACH_OTHER(c, s) {
     if (c->is_doubtful || !(has_departed ? c->is_successor : c->is_member)) continue;
-    if (is_archiving(s, c)) return;
+    is_current |= is_archiving(s, c);
     end_ms = greatest(end_ms, c->end_ms);
   }
-  say(s,
-      "warning: %s, erased keys may be back. No other running shard is known to archive here, so the archive lacks the "
-      "deployment's later erasures%s%s. To apply them, run `dabbawal backup %s --from NODE` with a node of a running "
-      "shard, and restore again",
-      has_departed ? "because this shard has been removed or replaced" : "if this shard has been removed or replaced",
-      end_ms ? ", if there are any after " : "", end_ms ? rfc3339_format(end_ms * NS_PER_MS).text : "", s->bucket->url);
+  const struct rfc3339_text end = rfc3339_format(end_ms * NS_PER_MS);
+  if (is_current)
+    say(s,
+        "the other shards last archived here at %s. If they have erased keys since, and now use another "
+        "archive, " BRING_ERASURES,
+        end.text, s->bucket->url);
+  else
+    say(s,
+        "warning: %s this shard has been removed or replaced, erased keys may be back. No other running shard is known "
+        "to archive here, so the archive may lack the deployment's erasures%s%s. To apply them, " BRING_ERASURES,
+        has_departed ? "because" : "if", end_ms ? " after " : "", end_ms ? end.text : "", s->bucket->url);
 }
 
 /* ---- all clusters ---------------------------------------------------------------------------------- */
@@ -359,11 +366,12 @@ static void warn_if_incomplete(struct survey *s) {
 static int check_shard(struct survey *s, dw_engine *shard, struct restore_dir_end *end) {
   int rc = read_restored_data(s, shard);
   EACH_CLUSTER(c, s) rc = rc ? rc : read_cluster(s, c);
-  EACH_OTHER(c, s) c->is_doubtful = may_be_copy(s, c);
-  EACH_OTHER(c, s) if (rc == DW_OK && c->is_successor) rc = check_cluster(s, c, &end->unapplied);
-  EACH_OTHER(c, s) if (rc == DW_OK && !c->is_successor) rc = check_cluster(s, c, &end->unapplied);
+  EACH_OTHER(c, s) c->is_doubtful = may_be_copy(s, c) && !is_named(s, c);
+  EACH_OTHER(c, s) if (rc == DW_OK && c->is_successor && !c->is_doubtful) rc = check_cluster(s, c, &end->unapplied);
+  EACH_OTHER(c, s) if (rc == DW_OK && (!c->is_successor || c->is_doubtful)) rc = check_cluster(s, c, &end->unapplied);
+  if (rc == DW_OK) rc = check_choice(s);
   if (rc == DW_OK) rc = add_chosen(s, end->erasures);
-  if (rc == DW_OK) warn_if_incomplete(s);
+  if (rc == DW_OK) say_what_may_lack(s);
   return rc;
 }
 
@@ -377,7 +385,7 @@ int restore_others_check(struct env *env, struct bucket *bucket, const struct re
   /* After an error, the clusters that were found still count. */
   const int listed = rc ? rc : catalog_other_clusters(bucket, &opt->cluster, add_cluster, s);
   const struct dw_message why = dw_error_keep();
-  bool is_ever_shard = shard || lists_purge(s->all);
+  bool is_ever_shard = shard || lists_purge(s->all) || was_first_shard(s);
   EACH_OTHER(c, s) is_ever_shard |= lists_own_departure(s, c);
   if (rc == DW_OK && is_ever_shard && !opt->rejoin)
     rc = check_shard(s, shard, end);

@@ -8,7 +8,8 @@ struct departure_ids {
 };
 
 static struct departure_ids ids_of(const struct hash128 *cluster) {
-  return (struct departure_ids){erasure_id_with(*cluster, REMOVAL_ID_SUFFIX), erasure_replacement_id(*cluster)};
+  return (struct departure_ids){inherited_event_id(SHARD_WAS_REMOVED, *cluster),
+                                inherited_event_id(SHARD_WAS_REPLACED, *cluster)};
 }
 
 int removed_shard_find(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *removed) {
@@ -17,12 +18,16 @@ int removed_shard_find(struct bucket *bucket, const struct hash128 *cluster, con
   return rc == DW_NOT_FOUND ? archive_erasures_find(bucket, cluster, &ids.replacement) : rc;
 }
 
-bool archived_cluster_lists_departure(const struct archived_cluster *c, const struct hash128 *other) {
-  const struct departure_ids ids = ids_of(other);
+bool archived_cluster_lists(const struct archived_cluster *c, struct hash128 id) {
   const struct erasure_name *name = (const struct erasure_name *)(const void *)c->names.data;
   for (size_t left = c->names.len / sizeof *name; left; left--, name++)
-    if (hash128_eq(&name->id, &ids.removal) || hash128_eq(&name->id, &ids.replacement)) return true;
+    if (hash128_eq(&name->id, &id)) return true;
   return false;
+}
+
+bool archived_cluster_lists_departure(const struct archived_cluster *c, const struct hash128 *other) {
+  const struct departure_ids ids = ids_of(other);
+  return archived_cluster_lists(c, ids.removal) || archived_cluster_lists(c, ids.replacement);
 }
 
 bool removed_shard_departure(const struct erasure_set *set, const struct hash128 *cluster,

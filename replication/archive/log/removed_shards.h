@@ -20,6 +20,7 @@ struct archived_cluster {
 int archived_cluster_read_records(struct env *, struct bucket *, const struct key_source *, struct archived_cluster *);
 void archived_cluster_free(struct archived_cluster *);
 
+bool archived_cluster_lists(const struct archived_cluster *, struct hash128 record_id); /* looks in `names` */
 /* Returns true if `names` has the removal or the replacement of the other cluster. */
 bool archived_cluster_lists_departure(const struct archived_cluster *, const struct hash128 *other);
 /* Gets the earlier of those two from a list that is sorted by id. Returns false if it has neither. */

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "dabbawal_admin.h"
+#include "replication/archive/backup/restore_others.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/backup/restore_keys.h"
 #include "replication/cli/cli.h"
@@ -89,7 +90,7 @@ static int restore(struct archive_cli *u, const char *dir, const struct restore_
 }
 
 static struct {
-  const char *to_time, *to_lsn, *epoch, *cluster, *node_id;
+  const char *to_time, *to_lsn, *epoch, *cluster, *node_id, *successors;
   bool rejoin, go_on, dry_run;
   struct restore_keys keys;
 } flag;
@@ -102,6 +103,8 @@ static int run(struct cli_call *c) {
   opt.go_on = flag.go_on;
   opt.dry_run = flag.dry_run;
   opt.key = cli_key_source();
+  opt.successors = flag.successors;
+  if (restore_check_successors(opt.successors)) return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
   if (flag.node_id && !parse_number(flag.node_id, 1, UINT64_MAX, &opt.node_id))
     return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': expected a number, 1 or higher", flag.node_id);
   if (restore_keys_asked(&flag.keys))
@@ -158,6 +161,9 @@ cli_table cli_restore = {
          OPTION("--epoch", "N", flag.epoch, "the epoch of the timeline to restore, if a failover left several "
                 "timelines (branches of the log) that match the requested time or LSN"),
          CLUSTER_FLAG(flag.cluster),
+         OPTION("--successors", "IDS", flag.successors, "the clusters that have replaced this shard, separated by "
+                "commas, or none. Their erasures are applied. The restore asks for this option if it cannot tell them "
+                "from copies for tests"),
          SWITCH("--dry-run", flag.dry_run, "report what would be restored, but change nothing"),
          OPTION("--node-id", "N", flag.node_id, "node id for the restored directory; random by default"),
          SWITCH("--rejoin", flag.rejoin, "make DIR a follower of the original cluster instead of a new primary"),

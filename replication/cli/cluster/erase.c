@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "dabbawal_erasure.h"
+#include "engine/erasure/interface/parts.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/feed/feed_nodes.h"
@@ -288,53 +289,90 @@ static int report_parts(const struct cli_call *c, struct deployment *d, const st
   return code;
 }
 
+/* What the rounds of one `dabbawal erase` share. */
+struct rounds {
+  const char *name;
+  char tag[2 * PART_TAG_BYTES + 1];
+  struct erasure_parts parts;
+  bool has_found_keys;
+};
+
+static int choose_tag(struct rounds *r) {
+  struct env *env = env_posix();
+  uint64_t bits = 0;
+  const int rc = env->ops->random(env, &bits, sizeof bits);
+  snprintf(r->tag, sizeof r->tag, "%012llx", (unsigned long long)(bits >> 16));
+  return rc;
+}
+
 /* A part that is in doubt is an error, because a failover could bring its keys back and move them on. */
-static int erase_on_shard(const struct deployed_shard *s, const char *name, struct erasure_parts *parts, bool *found) {
+static int erase_on_shard(const struct deployed_shard *s, struct rounds *r, bool is_reported) {
+  const char *kind = flag.prefix ? "PREFIX" : "KEY";
+  char in_doubt[DW_ERASURE_ID_BYTES] = "";
   cJSON *started;
-  int rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", flag.prefix ? "PREFIX" : "KEY", name, "SHARD"), &started, NULL);
-  if (rc == DW_OK)
-    rc = erasure_parts_set(parts, s->entry.name, field_text(started, "id"),
+  int rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD", r->tag), &started, in_doubt);
+  if (rc == DW_INVALID && !in_doubt[0]) /* an older release refuses the tag */
+    rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD"), &started, NULL);
+  if (rc == DW_OK && is_reported)
+    rc = erasure_parts_set(&r->parts, s->entry.name, field_text(started, "id"),
                            strtoull(field_id(started, "lsn"), NULL, 10));
-  *found |= field_number(started, "keys") > 0;
+  r->has_found_keys |= field_number(started, "keys") > 0;
   cJSON_Delete(started);
   return rc ? dw_fail_prefix(rc, "shard %s", s->entry.name) : DW_OK;
 }
 
+/* Returns a number that changes whenever a shard begins an attempt to move slots. */
+static uint64_t sum_of_attempts(const struct deployment *d) {
+  uint64_t sum = 0;
+  for (size_t i = 0; i < d->count; i++) sum += d->shards[i].map->import.attempt;
+  return sum;
+}
+
+/* A move during the rounds can give a shard the tag before it has made its last part. Only a new tag shows a later
+ * restore that the shard has all of its parts. */
+static int erase_with_new_tag(const struct deployment *d, struct rounds *r) {
+  int rc = choose_tag(r);
+  for (size_t i = 0; rc == DW_OK && i < d->count; i++) rc = erase_on_shard(&d->shards[i], r, false);
+  return rc;
+}
+
 /* A move can bring the keys to a shard that is erased already, so the rounds end only when a new look finds none. */
-static int erase_on_all(const char *node, struct deployment **d, const char *name, struct erasure_parts *parts,
-                        bool *found) {
-  for (unsigned round = 0;; round++) {
+static int erase_on_all(const char *node, struct deployment **d, struct rounds *r) {
+  const uint64_t attempts = sum_of_attempts(*d);
+  int rc = choose_tag(r);
+  for (unsigned round = 0; rc == DW_OK; round++) {
     bool erased = false;
     if (!*d) return dw_fail(DW_INVALID, "%s is no longer a shard", node), DW_INVALID;
-    int rc = deployment_check_confirmed(*d);
+    rc = deployment_check_confirmed(*d);
     for (size_t i = 0; rc == DW_OK && i < (*d)->count; i++) {
-      if (!erasure_parts_miss(parts, &(*d)->shards[i])) continue;
+      if (!erasure_parts_miss(&r->parts, &(*d)->shards[i])) continue;
       erased = true;
-      rc = round < ROUNDS_MAX ? erase_on_shard(&(*d)->shards[i], name, parts, found)
+      rc = round < ROUNDS_MAX ? erase_on_shard(&(*d)->shards[i], r, true)
                               : dw_fail(DW_CONFLICT, "moves begin faster than the shards can erase; cancel them first");
     }
-    if (rc || !erased) return rc;
+    if (rc) return rc;
+    if (!erased) return sum_of_attempts(*d) == attempts ? DW_OK : erase_with_new_tag(*d, r);
     deployment_free(*d);
-    if ((rc = deployment_look(node, d))) return rc;
+    rc = deployment_look(node, d);
   }
+  return rc;
 }
 
 static int erase_deployment(const struct cli_call *c, struct deployment **d, const char *name) {
-  struct erasure_parts parts = {0};
+  struct rounds r = {.name = name};
   char id[ERASURE_PARTS_TEXT_BYTES];
-  bool found = false;
   int rc = deployment_check_confirmed(*d);
   if (rc) return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: %s", dw_last_error());
-  if (erase_on_all(c->word[0], d, name, &parts, &found))
+  if (erase_on_all(c->word[0], d, &r))
     return cli_fail("erase", EXIT_RUNTIME, "%s. The erasure may not cover all shards, so run it again",
                     dw_last_error());
-  warn_if_unexpected(name, flag.prefix != NULL, !found);
-  erasure_parts_format(&parts, id);
+  warn_if_unexpected(name, flag.prefix != NULL, !r.has_found_keys);
+  erasure_parts_format(&r.parts, id);
   for (const struct deployed_shard *s = (*d)->shards; flag.wait && rc == DW_OK && s < (*d)->shards + (*d)->count; s++)
-    rc = await_completion(s->primary, erasure_parts_find(&parts, s->entry.name)->id);
+    rc = await_completion(s->primary, erasure_parts_find(&r.parts, s->entry.name)->id);
   if (rc)
     return cli_fail("erase", EXIT_RUNTIME, "the erasure %s continues, but cannot be watched: %s", id, dw_last_error());
-  return report_parts(c, *d, &parts);
+  return report_parts(c, *d, &r.parts);
 }
 
 /* ---- the commands ------------------------------------------------------------------------------------ */

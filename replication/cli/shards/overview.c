@@ -153,7 +153,8 @@ static void print_shard(const cJSON *all, const cJSON *s) {
   if (field_is(s, "state", "waiting") && !cJSON_GetArraySize(field_list(s, "waits_for")))
     puts("  they have answered, but its primary still waits for its own followers");
   cJSON_ArrayForEach(other, field_list(s, "waits_for")) {
-    printf("  it waits until a primary of shard %s, with its followers, confirms this cluster\n", other->valuestring);
+    printf("  it waits for an answer from the primary of shard %s, which needs its own followers for that\n",
+           other->valuestring);
   }
   if (field_number(s, "excess_slots") > 0)
     printf("  CRITICAL: it sees that two shards serve at least %.0f of the slots; see dabbawal doctor %s\n",

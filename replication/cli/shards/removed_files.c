@@ -12,7 +12,6 @@
 #include "wal/base/minmax.h"
 
 #define ASK_MS 5000u
-#define LIST_MS 30000u
 #define MAX_NODES 256u
 
 struct check {
@@ -56,7 +55,7 @@ static int fail_without_primary(const struct check *k) {
 
 static int read_map(struct check *k, const struct shard_map *other) {
   struct shard_history history = k->entry->history;
-  if (history.gap_epoch == UINT64_MAX) history.gap_epoch = 0; /* it was removed by force */
+  if (shard_entry_is_removed_by_force(k->entry)) history.gap_epoch = 0;
   if (cluster_find_primary(k->entry->addresses, &history, k->primary)) return fail_without_primary(k);
   if (cluster_read_map(k->primary, &k->map)) return fail(k, "Run this command again");
   if (k->map && (!other || hash128_eq(&k->map->deployment, &other->deployment)) &&
@@ -77,15 +76,9 @@ static dw_lsn last_use(const struct shard_map *map) {
 
 static int find_purge(struct check *k) {
   const cJSON *one;
-  struct buf text = {0};
   dw_lsn newest = last_use(k->map);
-  int rc = cli_request(k->primary, LIST_MS, "DW.ERASE LIST", &text);
   cJSON_Delete(k->erasures);
-  k->erasures = rc ? NULL : cJSON_ParseWithLength((const char *)text.data, text.len);
-  buf_free(&text);
-  if (rc == DW_OK && !cJSON_IsArray(k->erasures))
-    rc = dw_fail(DW_CORRUPT, "the reply of %s is not a JSON list", k->primary);
-  if (rc) return fail(k, "Run this command again");
+  if (shard_list_erasures(k->primary, false, &k->erasures)) return fail(k, "Run this command again");
   cJSON_ArrayForEach(one, k->erasures) {
     const dw_lsn lsn = strtoull(field_id(one, "lsn"), NULL, 10);
     if (erasure_id_text_ends(field_text(one, "id"), PURGE_ID_SUFFIX) && lsn > newest) k->purge = one, newest = lsn;

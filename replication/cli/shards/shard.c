@@ -164,7 +164,7 @@ cli_table cli_shard = {
          DRY_RUN), ALONE(shard_confirm)},
   {"shard", "serve", "NODE", 1, 1, run, ACTS, "let a restarted shard serve without the others",
    "Ends the wait of NODE's shard for the other shards. Those that reach it then serve too.",
-   FLAGS(SWITCH("--force", shard_flag.force, "state that nobody has replaced or removed the shard; it is required"),
+   FLAGS(SWITCH("--force", shard_flag.force, "required, to state that nobody has replaced or removed the shard"),
          DRY_RUN), VERB(shard_serve)},
   {"shard", "claim", "NODE NAME [SLOTS]", 2, 3, run, ACTS, "give slots without an owner to a shard",
    "Gives SLOTS, or all slots that have no owner, to the shard NAME. They have no keys, unless that shard has kept "

@@ -11,6 +11,7 @@
 #include "replication/util/values.h"
 
 #define CHANGE_MS 30000u
+#define LIST_MS 30000u
 #define INFO_MS 5000u
 
 /* ---- requests ---------------------------------------------------------------------------------------- */
@@ -187,4 +188,12 @@ unsigned slots_without_owner(const struct deployment *d, struct slot_set *out) {
       slot_set_add(out, slot);
   }
   return slot_set_count(out);
+}
+
+int shard_list_erasures(const char *node, bool inherited, cJSON **list) {
+  const int rc = cli_request_json(node, LIST_MS, inherited ? "DW.ERASE LIST INHERITED" : "DW.ERASE LIST", list);
+  if (rc || cJSON_IsArray(*list)) return rc;
+  cJSON_Delete(*list);
+  *list = NULL;
+  return dw_fail(DW_CORRUPT, "the reply of %s is not a JSON list", node);
 }

@@ -315,6 +315,7 @@ dw_restore_options = Struct(
     progress=Callback(INT, ADDRESS, U64, U64, U64),
     log=Callback(VOID, ADDRESS, ENUM, TEXT),
     arg=ADDRESS,
+    successors=TEXT,
 )
 dw_restore_result = Struct(
     records.RestoreResult,

@@ -160,7 +160,9 @@ def an_erasure_reaches_former_owners_and_their_archives(processes):
 
     for shard in a, b:
         says(shard.ask("DW.ERASE", "PREFIX", prefix), "one shard cannot erase them")
-    says(b.ask("DW.ERASE", "PREFIX", prefix, "ALL"), "usage")
+    for words in ["ALL"], ["SHARD", "abc"], ["SHARD", "x" * 12], ["SHARD", "0" * 12, "more"]:
+        says(b.ask("DW.ERASE", "PREFIX", prefix, *words), "usage")
+    says(b.ask("DW.ERASE", "LIST", "ALL"), "usage")
     assert b.call("EXISTS", f"{prefix}hash") and not erasures(b.primary)
     report = erase(a, "--prefix", prefix)
     assert [(part["shard"], part["keys"]) for part in report["shards"]] == [("a", 0), ("b", 7)], report
@@ -234,7 +236,9 @@ def a_key_cannot_move_away_from_an_erasure(processes):
             command.send_signal(signal.SIGCONT)
         report = json.loads(command.communicate(timeout=PATIENCE_S)[0])
     assert a.call("GET", f"customer{MOVING}") is None
-    assert [len(erasures(shard.primary)) for shard in (a, b, c)] == [2, 1, 1]
+    tags = [[erasure["id"][-12:] for erasure in sorted(erasures(shard.primary), key=lambda erasure: int(erasure["lsn"]))] for shard in (a, b, c)]
+    first, last = tags[1]
+    assert first != last and tags == [[first, first, last], [first, last], [first, last]], tags
     assert report["shards"][0]["keys"] == 1, report
 
 

@@ -10,7 +10,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Node, dabbawal, faked_clock, tool
-from processes import eventually
+from processes import await_, eventually
 from scenes import play, says
 from shard_cluster import Shard, Shards
 
@@ -72,13 +72,13 @@ class Deployment(Shards):
     def erase(self, shard, key):
         return json.loads(tool("erase", shard.addresses, key, "--wait", "--json").stdout)
 
-    def restore(self, shard, lsn, *words, url=None):
-        return dabbawal("restore", url or self.url, *words, "--to-lsn", lsn, "--cluster", shard.id, "--key-file", "master.key")
+    def restore(self, shard, lsn, *words, url=None, code=0):
+        return dabbawal("restore", url or self.url, *words, "--to-lsn", lsn, "--cluster", shard.id, "--key-file", "master.key", code=code)
 
-    def restored(self, shard, lsn, *warnings, url=None):
+    def restored(self, shard, lsn, *warnings, url=None, successors=None):
         """Returns the values of KEYS after a restore. It must print one warning with each of the texts, and no other."""
         node = Node(self.processes, f"restored-{next(self.numbers)}")
-        self.said = self.restore(shard, lsn, node.dir, url=url)
+        self.said = self.restore(shard, lsn, node.dir, *(("--successors", successors) if successors else ()), url=url)
         printed = [line for line in self.said.splitlines() if "warning" in line]
         assert len(printed) == len(warnings) and all(text in line for text, line in zip(warnings, printed, strict=True)), self.said
         node.start("--key-file", "master.key")
@@ -123,7 +123,7 @@ def erasures_outlast_their_shards_and_names(processes):
     says(shards.said, f"`dabbawal backup {separate} --from NODE`")
     dabbawal("backup", separate, "--from", third.addresses)
     says(dabbawal("erase", third.addresses, "kept"), "If it had an archive of its own, run 'dabbawal backup URL --from NODE'")
-    assert shards.restored(first, before_removal, "if there are any after 20", url=separate) == [None, "new", "new"]
+    assert shards.restored(first, before_removal, "erasures after 20", url=separate) == [None, "new", "new"]
     dabbawal("archive", "verify", shards.url, "--cluster", third.id, "--key-file", "master.key")
 
 
@@ -192,13 +192,26 @@ def a_copy_for_tests_erases_nothing_in_its_original(processes):
     original.primary.kill()
     copy = shards.confirmed_copy(original, old, "--alone")
     shards.erase(copy, "erased")
-    assert shards.restored(original, old) == [None, "old", "old"]
-    says(shards.said, f"cluster {copy.id} has taken over", "copy for tests")
+    says(shards.restore(original, old, "undecided", code=2), f"copies for tests: {copy.id}.", "--successors none")
+    says(shards.restore(original, old, "undecided", "--successors", copy.id[:8], code=2), "full cluster ids")
+    says(shards.restore(original, old, "undecided", "--successors", f"{copy.id},{'0' * 32}", code=2), "another cluster of this archive")
+    shards.restore(original, old, "undecided", "--successors", "none")
+    assert shards.restored(original, old, MAY_LACK, NOT_APPLIED, successors="none") == ["old"] * 3
+    assert shards.restored(original, old, successors=copy.id) == [None, "old", "old"]
 
-    original.primary.start()
-    original.call("SET", "goes", "on")
-    original.primary.await_archived()
-    assert shards.restored(original, old, MAY_LACK, NOT_APPLIED) == ["old"] * 3
+
+def one_successor_stands_for_a_restore_of_all_shards(processes):
+    shards = Deployment(processes)
+    a, b = shards.pair()
+    points = a.primary.await_archived(), fill(b, "old")
+    a.primary.kill()
+    b.primary.kill()
+    new_a, new_b = shards.start_copy(a, points[0]), shards.start_copy(b, points[1])
+    dabbawal("shard", "confirm", new_a.addresses, new_b.addresses)
+    assert shards.restored(b, points[1]) == ["old"] * 3
+    shards.erase(new_a, "erased")
+    says(shards.restore(b, points[1], "undecided", code=2), new_a.id, new_b.id)
+    assert shards.restored(b, points[1], successors=new_a.id) == [None, "old", "old"]
 
 
 @clock.controlled()
@@ -225,7 +238,7 @@ def a_name_is_reused_unnoticed_and_a_copy_is_backed_up(processes):
         dabbawal("backup", shards.url, "--from", copy.addresses, "--one-shard")
         assert not list(pathlib.Path("shared", copy.id, "erasures").glob("*" + b"removed.".hex())), step
         dabbawal("shard", "leave", copy.addresses, "--force", code=None)
-    assert len(list(pathlib.Path("shared", a.id, "erasures").glob("*" + b"removed.".hex()))) == 2
+    assert len(list(pathlib.Path("shared", a.id, "erasures").glob("*" + b"removed.".hex()))) == 3  # and that it was the first
 
 
 @clock.controlled()
@@ -248,7 +261,8 @@ def the_parts_that_a_shard_lacks_are_reported(processes):
     shutil.copytree("after", f"shared/{b.id}", dirs_exist_ok=True)
     clock.skip(120)
     dabbawal("shard", "confirm", stale.addresses, "--ignore-erasures")
-    assert shards.restored(stale, stale.primary.await_archived(), f"1 erasure of cluster {b.id}") == ["old"] * 3
+    assert shards.restored(stale, stale.primary.await_archived(), NOT_APPLIED, NOT_APPLIED) == ["old"] * 3
+    says(shards.said, f"1 erasure of cluster {a.id}", f"1 erasure of cluster {b.id}")
 
 
 @clock.controlled()
@@ -266,6 +280,32 @@ def an_archive_of_its_own_says_what_it_may_lack(processes):
     says(restore("removed"), "warning: because this shard has been removed or replaced", command)
 
 
+def a_restore_to_before_the_first_shard_says_what_it_may_lack(processes):
+    shards = Shards(processes, archive=True)
+    a = shards.cluster("a")
+    fill(a, "old")
+    dabbawal("backup", shards.archive_url("a"), "--from", a.addresses)
+    before_init = fill(a, "ordinary")
+    assert "warning" not in dabbawal("restore", shards.archive_url("a"), "ordinary", "--to-lsn", before_init)
+    dabbawal("shard", "init", a.addresses, "a")
+    await_("the record", lambda: list(pathlib.Path(shards.archive_url("a").removeprefix("file://")).glob("*/erasures/*" + b"removed.".hex())))
+    a.primary.kill()
+    says(dabbawal("restore", shards.archive_url("a"), "restored", "--to-lsn", before_init), "warning: if this shard has been removed", MAY_LACK)
+
+
+@clock.controlled()
+def shards_can_leave_an_archive_without_a_trace(processes):
+    shards = Deployment(processes)
+    _, b = shards.pair()
+    last = fill(b, "old")
+    shards.restored(b, last)
+    says(shards.said, "the other shards last archived here at 20", MAY_LACK)
+    clock.skip(660)
+    shards.restored(b, last, "erasures after 20")
+
+
 play(erasures_outlast_their_shards_and_names, a_cluster_keeps_the_keys_that_were_never_the_deployments, a_lost_shard_with_a_fast_clock_is_covered,
      erasures_reach_the_clusters_that_restores_have_replaced, a_copy_for_tests_erases_nothing_in_its_original,
+     one_successor_stands_for_a_restore_of_all_shards, a_restore_to_before_the_first_shard_says_what_it_may_lack,
+     shards_can_leave_an_archive_without_a_trace,
      a_name_is_reused_unnoticed_and_a_copy_is_backed_up, the_parts_that_a_shard_lacks_are_reported, an_archive_of_its_own_says_what_it_may_lack)

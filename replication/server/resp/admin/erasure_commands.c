@@ -7,6 +7,8 @@
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
+#include "engine/erasure/interface/parts.h"
+#include "replication/server/audit/audit_line.h"
 #include "engine/format/features.h"
 #include "engine/log_readers/log_readers.h"
 #include "engine/residency/residency_rules.h"
@@ -237,7 +239,39 @@ static int add_details(dw_engine *e, const dw_erasure *r, uint64_t kept, const c
   return added ? erasure_add_unpurged_nodes(e, r, o) : dw_fail_nomem(sizeof *o);
 }
 
+static int latest_first(const void *x, const void *y) {
+  const struct erasure *a = x, *b = y;
+  return (a->requested_ms < b->requested_ms) - (a->requested_ms > b->requested_ms);
+}
+
+static int list_inherited(struct admin_call *call) {
+  struct erasure_set set = {0};
+  char id[DW_ERASURE_ID_BYTES];
+  cJSON *out = cJSON_CreateArray();
+  int rc = out ? erasures_inherited(call->e, &set) : dw_fail_nomem(sizeof *out);
+  const size_t count = erasure_set_count(&set);
+  if (count) qsort(set.bytes.data, count, sizeof(struct erasure), latest_first);
+  for (size_t i = 0; rc == DW_OK && i < count && i < LISTED_MAX; i++) {
+    const struct erasure *r = erasure_set_at(&set, i);
+    if (!erasure_id_ends(&r->id, INHERITED_ID_SUFFIX)) continue;
+    const struct hash128 original = inherited_original_id(r);
+    cJSON *o = json_append_object(out);
+    hash128_hex(&original, id);
+    if (!json_text(o, "id", id) || !json_bool(o, "prefix", r->prefix_len != 0) ||
+        !json_u64(o, "requested_ms", r->requested_ms))
+      rc = dw_fail_nomem(sizeof *o);
+  }
+  buf_free(&set.bytes);
+  return admin_reply_json(call, out, rc);
+}
+
+static int parse_list(struct admin_call *call) {
+  if (call->cmd.argc == 2 || (call->cmd.argc == 3 && cmd_is(&call->cmd, 2, "INHERITED"))) return DW_OK;
+  return dw_fail(DW_INVALID, "usage: DW.ERASE LIST [INHERITED]");
+}
+
 static int list(struct admin_call *call) {
+  if (call->cmd.argc > 2) return list_inherited(call);
   size_t count = 0;
   char shard[SHARD_NAME_BYTES];
   struct buf kept = {0};
@@ -256,7 +290,7 @@ static int list(struct admin_call *call) {
   buf_free(&kept);
   return admin_reply_json(call, out, rc);
 }
-ADMIN_COMMAND(list_command) = {.run = list, .operators = true, .reply_error = reply_change};
+ADMIN_COMMAND(list_command) = {.parse = parse_list, .run = list, .operators = true, .reply_error = reply_change};
 
 static int parse_policy(struct admin_call *call) {
   const struct cmd *cmd = &call->cmd;
@@ -290,10 +324,18 @@ ADMIN_COMMAND(status_command) = {.parse = parse_policy,
                                  .operators = true,
                                  .reply_error = reply_change};
 
+static bool read_tag(const struct cmd *cmd, uint8_t tag[PART_TAG_BYTES]) {
+  return cmd->argc == 5 && cmd->argl[4] == 2 * PART_TAG_BYTES &&
+         audit_unhex((const char *)cmd->argv[4], cmd->argl[4], tag, PART_TAG_BYTES);
+}
+
 static int parse_scope(struct admin_call *call) {
   const struct cmd *cmd = &call->cmd;
-  if (cmd->argc == 3 || (cmd->argc == 4 && cmd_is(cmd, 3, "SHARD"))) return DW_OK;
-  return dw_fail(DW_INVALID, "usage: DW.ERASE KEY key [SHARD], or DW.ERASE PREFIX prefix [SHARD]");
+  uint8_t tag[PART_TAG_BYTES];
+  if (cmd->argc == 3 || (cmd_is(cmd, 3, "SHARD") && (cmd->argc == 4 || read_tag(cmd, tag)))) return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "usage: DW.ERASE KEY key [SHARD [tag]], or DW.ERASE PREFIX prefix [SHARD [tag]]. A tag has "
+                 "12 lower-case hex digits");
 }
 
 /* `dabbawal erase` compares the LSN with the shard's map. */
@@ -309,7 +351,9 @@ static int erase(struct admin_call *call) {
   const dw_bytes key = admin_arg(call, 2);
   const unsigned flags =
       (cmd_is(&call->cmd, 1, "PREFIX") ? DW_ERASE_PREFIX : 0) | (call->cmd.argc > 3 ? DW_ERASE_SHARD : 0);
-  int rc = dw_erase(call->e, &call->write, key.data, key.size, flags, erasure);
+  uint8_t tag[PART_TAG_BYTES];
+  int rc = erasure_erase_part(call->e, &call->write, key.data, key.size, flags, read_tag(&call->cmd, tag) ? tag : NULL,
+                              erasure);
   if (rc == DW_OK) rc = admin_reply_json(call, describe_started(erasure), DW_OK);
   if (rc && erasure->lsn) /* the client needs the id to follow an erasure that is in doubt */
     dw_fail_in_doubt(dw_fail(rc, "id=%s %s", erasure->id, dw_error()->text), erasure->lsn);
@@ -333,9 +377,9 @@ ADMIN_COMMAND(erase_command) = {.parse = parse_scope,
 
 /* clang-format off */
 static const struct subcommand subs[] = {
-    {"key", -3, ADMIN_CHANGE, erase_command, "<key> [SHARD]", "Erases the key in all databases, and returns the new erasure as JSON. One of several shards needs SHARD, and then erases only its own copies.", 0},
-    {"prefix", -3, ADMIN_CHANGE, erase_command, "<prefix> [SHARD]", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
-    {"list", 2, PERM_MONITOR, list_command, "", "Returns up to 10,000 erasures as JSON, the open ones first.", 0},
+    {"key", -3, ADMIN_CHANGE, erase_command, "<key> [SHARD [<tag>]]", "Erases the key in all databases, and returns the new erasure as JSON. One of several shards needs SHARD, and then erases only its own copies. The tag is 12 random hex digits. Give all shards the same one, so that a restore can tell whether a shard has missed the erasure.", 0},
+    {"prefix", -3, ADMIN_CHANGE, erase_command, "<prefix> [SHARD [<tag>]]", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
+    {"list", -2, PERM_MONITOR, list_command, "[INHERITED]", "Returns up to 10,000 erasures as JSON, the open ones first. With INHERITED, it returns the id, prefix and requested_ms of the latest erasures of other shards that moves have brought here.", 0},
     {"status", -3, PERM_MONITOR, status_command, "<id> [KEEP <policy>]", "Returns one erasure as JSON, with the backups that may still hold its keys, and until when this retention policy keeps them.", 0},
 };
 

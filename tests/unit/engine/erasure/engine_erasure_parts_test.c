@@ -1,0 +1,66 @@
+/* Tests which parts of another shard's erasures count as missed. */
+#include "engine/erasure/interface/parts.h"
+#include "tests/support/check_main.h"
+
+#define HOUR_MS 3600000u
+
+static struct buf theirs, own;
+
+/* The tag 0 makes an untagged part. */
+static void add(struct buf *list, uint8_t tag, dw_lsn lsn, uint64_t ms) {
+  struct part_record p = {.lsn = lsn, .requested_ms = ms};
+  if (tag) part_set_tag(&p.id, (const uint8_t[PART_TAG_BYTES]){tag});
+  ck_assert_int_eq(buf_append(list, &p, sizeof p), DW_OK);
+}
+
+/* Returns a bit for the LSN of each missed part, and empties the lists. */
+static unsigned missed(void) {
+  unsigned bits = 0;
+  parts_match(&theirs, &own);
+  for (size_t i = 0; i < parts_count(&theirs); i++)
+    if (!parts_at(&theirs, i)->is_covered) bits |= 1u << parts_at(&theirs, i)->lsn;
+  buf_free(&theirs);
+  buf_free(&own);
+  return bits;
+}
+
+START_TEST(tags_match_whatever_the_clocks_say) {
+  add(&theirs, 1, 1, HOUR_MS);
+  add(&theirs, 1, 2, HOUR_MS);
+  add(&theirs, 2, 3, HOUR_MS);
+  add(&own, 1, 1, 5);
+  add(&own, 3, 2, HOUR_MS);
+  add(&own, 0, 3, HOUR_MS);
+  ck_assert_uint_eq(missed(), 1u << 3);
+}
+END_TEST
+
+START_TEST(an_untagged_part_matches_one_other_within_a_minute) {
+  add(&theirs, 0, 1, HOUR_MS);
+  add(&theirs, 0, 2, HOUR_MS + 1);
+  add(&theirs, 0, 3, HOUR_MS + 3 * SAME_EVENT_MS);
+  add(&own, 0, 1, HOUR_MS + SAME_EVENT_MS);
+  add(&own, 0, 2, HOUR_MS + 4 * SAME_EVENT_MS + 1);
+  ck_assert_uint_eq(missed(), 1u << 2 | 1u << 3);
+}
+END_TEST
+
+START_TEST(a_match_covers_only_parts_that_are_earlier_in_the_log_and_in_time) {
+  add(&theirs, 1, 1, 5);           /* of a command that failed long ago */
+  add(&theirs, 2, 2, HOUR_MS - 1); /* of a simultaneous command */
+  add(&theirs, 3, 3, HOUR_MS);
+  add(&theirs, 4, 4, 5); /* made while the time was frozen */
+  add(&own, 3, 1, HOUR_MS);
+  ck_assert_uint_eq(missed(), 1u << 2 | 1u << 4);
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("erasure_parts");
+  TCase *t = tcase_create("all");
+  tcase_add_test(t, tags_match_whatever_the_clocks_say);
+  tcase_add_test(t, an_untagged_part_matches_one_other_within_a_minute);
+  tcase_add_test(t, a_match_covers_only_parts_that_are_earlier_in_the_log_and_in_time);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
