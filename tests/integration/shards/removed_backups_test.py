@@ -296,8 +296,10 @@ def a_restore_to_before_the_first_shard_says_what_it_may_lack(processes):
 @clock.controlled()
 def shards_can_leave_an_archive_without_a_trace(processes):
     shards = Deployment(processes)
-    _, b = shards.pair()
+    a, b = shards.pair()
     last = fill(b, "old")
+    a.primary.await_archived()
+    a.primary.kill()
     shards.restored(b, last)
     says(shards.said, "the other shards last archived here at 20", MAY_LACK)
     clock.skip(660)
