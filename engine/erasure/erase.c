@@ -419,8 +419,8 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   int rc = q->shard_only ? DW_OK : erasure_check_only_shard(e);
   if (rc == DW_OK) rc = cipher_load();
   if (rc == DW_OK) rc = env->ops->random(env, &q->record.id, sizeof q->record.id);
+  if (q->tag || !q->shard_only) part_set_tag(&q->record.id, q->tag);
   if (!q->name.n) q->record.id = erasure_id_with(q->record.id, PURGE_ID_SUFFIX);
-  if (q->tag) part_set_tag(&q->record.id, q->tag);
   if (rc == DW_OK) rc = env->ops->random(env, q->record.secret, sizeof q->record.secret);
   if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);
   if (rc == DW_OK) rc = engine_format_ahead(e, true);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "engine/erasure/interface/inherited.h"
 #include "wal/base/minmax.h"
 
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
@@ -11,66 +12,143 @@ static const uint8_t tag_mark[] = {0xe7, 0xa9}; /* precedes the tag in the secon
 
 void part_set_tag(struct hash128 *id, const uint8_t tag[PART_TAG_BYTES]) {
   memcpy(id->b + 8, tag_mark, sizeof tag_mark);
-  memcpy(id->b + 8 + sizeof tag_mark, tag, PART_TAG_BYTES);
+  if (tag) memcpy(id->b + 8 + sizeof tag_mark, tag, PART_TAG_BYTES);
 }
 
-static bool is_tagged(const struct part_record *p) {
+bool erasure_is_part(const struct erasure *r) {
+  return !erasure_id_is_special(&r->id) || erasure_id_ends(&r->id, INHERITED_ID_SUFFIX);
+}
+
+/* A restore records an erasure at a later time than that of its request. */
+struct part_record part_of(const struct erasure *r) {
+  return (struct part_record){.id = inherited_original_id(r),
+                              .lsn = r->recorded_lsn,
+                              .requested_ms = r->requested_ms,
+                              .name = get_u64(r->digest),
+                              .maker = (uint32_t)hash64(r->secret, sizeof r->secret),
+                              .prefix_len = r->prefix_len,
+                              .is_own = !erasure_id_is_special(&r->id) && r->requested_ms == r->recorded_ms};
+}
+
+/* ---- orders ---------------------------------------------------------------------------------------- */
+
+bool part_is_tagged(const struct part_record *p) {
   return memcmp(p->id.b + 8, tag_mark, sizeof tag_mark) == 0;
 }
 
 /* Returns 0 if the two records may be parts of one erasure. Without tags, their times decide. */
 static int compare_kinds(const struct part_record *a, const struct part_record *b) {
-  if (is_tagged(a) != is_tagged(b)) return is_tagged(a) ? 1 : -1;
-  return is_tagged(a) ? memcmp(a->id.b + 8, b->id.b + 8, 8) : COMPARE(a->prefix_len, b->prefix_len);
+  if (part_is_tagged(a) != part_is_tagged(b)) return part_is_tagged(a) ? 1 : -1;
+  return part_is_tagged(a) ? memcmp(a->id.b + 8, b->id.b + 8, 8) : COMPARE(a->prefix_len, b->prefix_len);
 }
 
-static int by_kind_and_time(const void *x, const void *y) {
+/* A restore can freeze the time, so that only the LSNs differ. */
+static int compare_times(const struct part_record *a, const struct part_record *b) {
+  return a->requested_ms != b->requested_ms ? COMPARE(a->requested_ms, b->requested_ms) : COMPARE(a->lsn, b->lsn);
+}
+
+static int by_name(const void *x, const void *y) {
+  const struct part_record *a = x, *b = y;
+  if (a->name != b->name) return COMPARE(a->name, b->name);
+  return a->prefix_len != b->prefix_len ? COMPARE(a->prefix_len, b->prefix_len) : compare_times(a, b);
+}
+
+static int by_kind_and_maker(const void *x, const void *y) {
   const struct part_record *a = x, *b = y;
   const int order = compare_kinds(a, b);
-  return order ? order : COMPARE(a->requested_ms, b->requested_ms);
+  return order ? order : a->maker != b->maker ? COMPARE(a->maker, b->maker) : compare_times(a, b);
 }
 
 static int newest_first(const void *x, const void *y) {
   const struct part_record *a = x, *b = y;
-  return a->lsn != b->lsn ? COMPARE(b->lsn, a->lsn) : COMPARE(a->requested_ms, b->requested_ms);
+  return a->lsn != b->lsn ? COMPARE(b->lsn, a->lsn) : compare_times(a, b);
 }
 
 static void sort(struct buf *list, int (*compare)(const void *, const void *)) {
   if (list->len) qsort(list->data, parts_count(list), sizeof(struct part_record), compare);
 }
 
-static bool is_pair(const struct part_record *a, const struct part_record *b) {
-  const uint64_t apart_ms = greatest(a->requested_ms, b->requested_ms) - least(a->requested_ms, b->requested_ms);
-  return compare_kinds(a, b) == 0 && (is_tagged(a) || apart_ms <= SAME_EVENT_MS);
+/* ---- the rules ------------------------------------------------------------------------------------- */
+
+void parts_drop_duplicates(struct buf *list) {
+  size_t count = 0;
+  sort(list, by_kind_and_maker);
+  for (size_t i = 0; i < parts_count(list); i++) {
+    const struct part_record *p = parts_at(list, i);
+    struct part_record *kept = count ? parts_at(list, count - 1) : NULL;
+    if (!kept || !part_is_tagged(p) || compare_kinds(p, kept) != 0)
+      *parts_at(list, count++) = *p;
+    else if (p->lsn > kept->lsn)
+      *kept = *p;
+  }
+  list->len = count * sizeof(struct part_record);
 }
 
-/* A shard that has had a later erasure was confirmed then, so an earlier one is from before it was added, or from a
- * command that failed. Two commands at once can reach the shards in different orders, which the margin allows for. The
- * times alone do not give the order, because a restore can freeze them. */
+static void mark_repeated(struct buf *list) {
+  sort(list, by_name);
+  for (size_t i = 0; i + 1 < parts_count(list); i++) {
+    struct part_record *p = parts_at(list, i);
+    p->is_repeated = p->name && p->name == p[1].name && p->prefix_len == p[1].prefix_len && compare_times(p, p + 1) < 0;
+  }
+}
+
+/* Returns the end of the parts that have the kind and the maker of the first. */
+static size_t group_end(const struct buf *list, size_t first) {
+  const struct part_record *p = parts_at(list, first);
+  size_t n = 1;
+  while (first + n < parts_count(list) && p[n].maker == p->maker && compare_kinds(p, p + n) == 0) n++;
+  return first + n;
+}
+
+/* An untagged part pairs with at most one part of each other maker. One command can erase a name twice on a shard, so
+ * the first of those parts must not stand for another erasure. */
+static void pair_groups(struct part_record *a, const struct part_record *a_end, const struct part_record *b,
+                        const struct part_record *b_end) {
+  const bool by_time = !part_is_tagged(a);
+  while (a < a_end && b < b_end) {
+    if (by_time && a->requested_ms + SAME_EVENT_MS < b->requested_ms) {
+      a++;
+    } else if (by_time && (b->requested_ms + SAME_EVENT_MS < a->requested_ms || (b->is_repeated && !a->is_repeated))) {
+      b++;
+    } else {
+      a->is_covered = true;
+      a->is_shared |= b->is_own;
+      a++;
+      b++;
+    }
+  }
+}
+
+static void pair_all(struct buf *theirs, struct buf *own) {
+  sort(theirs, by_kind_and_maker);
+  sort(own, by_kind_and_maker);
+  for (size_t i = 0, end, first = 0; i < parts_count(theirs); i = end) {
+    struct part_record *a = parts_at(theirs, i);
+    end = group_end(theirs, i);
+    while (first < parts_count(own) && compare_kinds(parts_at(own, first), a) < 0) first++;
+    for (size_t k = first, next; k < parts_count(own) && compare_kinds(parts_at(own, k), a) == 0; k = next) {
+      next = group_end(own, k);
+      pair_groups(a, parts_at(theirs, end), parts_at(own, k), parts_at(own, next));
+    }
+  }
+}
+
+/* A shard that has made its part of a later erasure was confirmed then, so an earlier one is from before it was added,
+ * or from a command that failed. The margin allows for two commands that reach the shards in different orders. */
 static void cover_earlier(struct buf *theirs) {
   uint64_t latest_ms = 0;
   sort(theirs, newest_first);
   for (size_t i = 0; i < parts_count(theirs); i++) {
     struct part_record *p = parts_at(theirs, i);
-    if (p->is_covered) latest_ms = greatest(latest_ms, p->requested_ms);
-    p->is_covered |= p->requested_ms + SAME_EVENT_MS < latest_ms;
+    if (p->is_shared) latest_ms = greatest(latest_ms, p->requested_ms);
+    p->is_covered |= p->is_repeated || p->requested_ms + SAME_EVENT_MS < latest_ms;
   }
 }
 
 void parts_match(struct buf *theirs, struct buf *own) {
-  sort(theirs, by_kind_and_time);
-  sort(own, by_kind_and_time);
-  for (size_t i = 0, k = 0; i < parts_count(theirs) && k < parts_count(own);) {
-    struct part_record *a = parts_at(theirs, i);
-    if (is_pair(a, parts_at(own, k))) {
-      a->is_covered = true;
-      i++;
-      k += !is_tagged(a); /* a restored shard can have several parts with one tag */
-    } else if (by_kind_and_time(a, parts_at(own, k)) < 0) {
-      i++;
-    } else {
-      k++;
-    }
-  }
+  parts_drop_duplicates(theirs);
+  mark_repeated(theirs);
+  mark_repeated(own);
+  pair_all(theirs, own);
   cover_earlier(theirs);
 }

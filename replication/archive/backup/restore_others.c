@@ -15,7 +15,8 @@
 #include "wal/base/status.h"
 
 #define RECENT_MS 600000u /* a shard whose last archived commit is older may have stopped using the archive */
-#define BRING_ERASURES "run `dabbawal backup %s --from NODE` with a node of a running shard, and restore again"
+#define BRING_ERASURES                                                                                                 \
+  "run `dabbawal backup %s --from NODE --one-shard` with a node that serves slots, and restore again"
 #define ID_DIGITS ((size_t)32)
 
 struct cluster {
@@ -41,6 +42,7 @@ struct survey {
   struct hash128 deployment; /* whose data is restored; zero if the cluster had left */
   bool has_own_departure;    /* the restored data has the record of it */
   struct erasure_set chosen;
+  struct buf settled; /* the tagged parts of the shards with which the restored data agrees completely */
   size_t count;
   struct cluster all[CATALOG_MAX_CLUSTERS + 1]; /* the restored cluster is the first */
 };
@@ -66,11 +68,19 @@ static int add_cluster(void *arg, const struct hash128 *id) {
   return archive_erasures_list_all(s->bucket, id, &c->names);
 }
 
-static bool lists_purge(const struct cluster *c) {
+static bool lists_any(const struct cluster *c, bool (*test)(const struct hash128 *id)) {
   const struct erasure_name *name = (const struct erasure_name *)(const void *)c->archived.names.data;
   for (size_t left = c->archived.names.len / sizeof *name; left; left--, name++)
-    if (erasure_id_is_purge(&name->id)) return true;
+    if (test(&name->id)) return true;
   return false;
+}
+
+static bool is_ordinary(const struct hash128 *id) {
+  return !erasure_id_is_special(id);
+}
+
+static bool lists_purge(const struct cluster *c) {
+  return lists_any(c, erasure_id_is_purge);
 }
 
 static bool lists_own_departure(const struct survey *s, const struct cluster *c) {
@@ -117,13 +127,13 @@ static int read_cluster(struct survey *s, struct cluster *c) {
   struct archived_cluster *a = &c->archived;
   char id[33];
   c->is_unread = archived_cluster_read_records(s->env, s->bucket, s->opt->key, a) != DW_OK;
-  hash128_hex(&a->id, id);
-  if (c->is_unread && c != s->all && lists_own_departure(s, c))
-    say(s, "warning: cannot read the erasures of the shard with cluster id %s, so erased keys may be back: %s", id,
-        dw_error_keep().text);
   c->is_known = c == s->all;
   for (const struct shard_entry *entry = s->map->shards; entry < s->map->shards + s->map->count; entry++)
     c->is_known |= !entry->is_removed && hash128_eq(&entry->history.cluster_id, &a->id);
+  hash128_hex(&a->id, id);
+  if (c->is_unread && c != s->all && (lists_own_departure(s, c) || (c->is_known && lists_any(c, is_ordinary))))
+    say(s, "warning: cannot read the erasures of the shard with cluster id %s, so erased keys may be back: %s", id,
+        dw_error_keep().text);
   c->is_member =
       c->is_known || has_record_of_deployment(s, c) || archived_cluster_lists_departure(&s->all->archived, &a->id);
   c->is_successor = c != s->all && removed_shard_departure(&a->records, &s->opt->cluster, &c->departure) &&
@@ -173,15 +183,17 @@ static int check_choice(struct survey *s) {
   char ids[4 * (ID_DIGITS + 1)] = "";
   size_t n = 0, named = 0;
   EACH_OTHER(c, s) {
-    named += is_named(s, c);
+    named += c->is_successor && is_named(s, c);
     if (!c->needs_choice || n == sizeof ids) continue;
     if (n) ids[n - 1] = ',';
     hash128_hex(&c->archived.id, ids + n);
     n += ID_DIGITS + 1;
   }
   if (s->opt->successors && named < (strlen(s->opt->successors) + 1) / (ID_DIGITS + 1))
-    return dw_fail(DW_CONFLICT,
-                   "each successor must be another cluster of this archive; `dabbawal backups` lists them");
+    return dw_fail(
+        DW_CONFLICT,
+        "--successors names a cluster that has not recorded the removal or replacement of this shard in this "
+        "archive, or whose records cannot be read. Run the command without that option to see the candidates");
   if (s->opt->successors || !n) return DW_OK;
   return dw_fail(DW_CONFLICT,
                  "these clusters have erased keys, and the archive does not show whether they have replaced this shard "
@@ -209,19 +221,9 @@ static bool has_returned(const struct survey *s, const struct shard_departure *d
                                   hash128_eq(&own->history.cluster_id, &s->opt->cluster));
 }
 
-/* Returns true if a shard has inherited the record, or if its restore has applied it. Another cluster has made it. */
-static bool is_taken_over(const struct erasure *r) {
-  return erasure_id_is_special(&r->id) || r->requested_ms != r->recorded_ms;
-}
-
 /* A cluster whose time is frozen gives that time to its own erasures too. */
 static bool follows(const struct erasure *r, const struct shard_departure *d) {
-  return r->requested_ms >= (is_taken_over(r) ? greatest(d->wall_ms, d->commit_ms) : d->commit_ms);
-}
-
-/* Returns true for an erasure that names keys, or a copy of one. */
-static bool names_keys(const struct erasure *r) {
-  return !erasure_id_is_special(&r->id) || erasure_id_ends(&r->id, INHERITED_ID_SUFFIX);
+  return r->requested_ms >= (part_of(r).is_own ? d->commit_ms : greatest(d->wall_ms, d->commit_ms));
 }
 
 static bool has_record(const struct cluster *c, const struct erasure *r) {
@@ -230,7 +232,8 @@ static bool has_record(const struct cluster *c, const struct erasure *r) {
 }
 
 static int add_part(struct buf *parts, const struct erasure *r, bool is_covered) {
-  const struct part_record p = {inherited_original_id(r), r->recorded_lsn, r->requested_ms, r->prefix_len, is_covered};
+  struct part_record p = part_of(r);
+  p.is_covered = is_covered;
   return buf_append(parts, &p, sizeof p);
 }
 
@@ -238,10 +241,10 @@ static int add_part(struct buf *parts, const struct erasure *r, bool is_covered)
 static int report_missed(const struct survey *s, const struct cluster *c, struct buf *parts, struct buf *unapplied) {
   const struct erasure_set *records = &s->all->archived.records;
   struct buf own = {0};
-  int rc = DW_OK;
+  int rc = buf_append(&own, s->settled.data, s->settled.len);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(records); i++) {
     const struct erasure *r = erasure_set_at(records, i);
-    if (names_keys(r) && !erasure_set_find(&c->archived.records, &r->id)) rc = add_part(&own, r, true);
+    if (erasure_is_part(r) && !erasure_set_find(&c->archived.records, &r->id)) rc = add_part(&own, r, true);
   }
   /* A shard that was added after the departure has not recorded it, but has parts of the erasures that are applied. */
   for (size_t i = 0; rc == DW_OK && (!c->is_successor || c->is_doubtful) && i < erasure_set_count(&s->chosen); i++)
@@ -255,11 +258,26 @@ static int report_missed(const struct survey *s, const struct cluster *c, struct
   return rc;
 }
 
-/* The restored cluster stores the record under the original's id, which has the tag. */
-static int choose(struct survey *s, struct erasure r) {
+/* The restored cluster stores the record under the original's id, which has the tag. The erasure also joins the other
+ * parts, because it may repeat one of them. */
+static int choose(struct survey *s, struct erasure r, struct buf *parts) {
+  const int rc = add_part(parts, &r, true);
   r.id = inherited_original_id(&r);
   r.recorded_lsn = UINT64_MAX; /* it follows all restored commits */
-  return erasure_set_add(&s->chosen, &r);
+  r.recorded_ms = UINT64_MAX;  /* and is not the restored cluster's own part */
+  return rc ? rc : erasure_set_add(&s->chosen, &r);
+}
+
+/* One shard may have repeated an erasure that a departed one has made only once. */
+static int settle(struct survey *s, const struct buf *parts) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < parts_count(parts); i++) {
+    struct part_record p = *parts_at(parts, i);
+    p.is_own = false;
+    if (part_is_tagged(&p)) rc = buf_append(&s->settled, &p, sizeof p);
+  }
+  parts_drop_duplicates(&s->settled);
+  return rc;
 }
 
 static int sort_erasures(struct survey *s, struct cluster *c, struct buf *unapplied) {
@@ -267,23 +285,25 @@ static int sort_erasures(struct survey *s, struct cluster *c, struct buf *unappl
   const bool has_all_parts = c->is_member && has_purged_since(s);
   /* Only the clocks show that an erasure follows the data of a cluster that has returned, so this leaves a margin. */
   const uint64_t first_ms = !is_back ? 0 : has_all_parts ? s->point_ms : s->all->end_ms + SAME_EVENT_MS;
+  const bool is_empty = c->is_member && shard_map_slots(s->map, SLOT_FOREIGN, NULL) == SLOT_COUNT;
   struct buf parts = {0}, doubted = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&c->archived.records); i++) {
     const struct erasure *r = erasure_set_at(&c->archived.records, i);
-    if (!names_keys(r) || has_record(s->all, r)) continue;
+    if (!erasure_is_part(r) || has_record(s->all, r)) continue;
     const bool is_later = c->is_successor && follows(r, &c->departure);
     if (is_later && r->requested_ms >= first_ms)
-      rc = c->is_doubtful ? add_part(&doubted, r, false) : choose(s, *r);
+      rc = c->is_doubtful ? add_part(&doubted, r, false) : choose(s, *r, &parts);
     else if (is_later) /* a shard that has removed itself can return only without keys */
       rc = add_part(&parts, r, !c->is_doubtful && !c->departure.incarnation && r->requested_ms < s->point_ms);
-    else if (c->is_member ? !is_taken_over(r) : !erasure_id_is_special(&r->id))
-      rc = add_part(&parts, r, has_all_parts);
+    else if (c->is_member ? part_of(r).is_own : !erasure_id_is_special(&r->id))
+      rc = add_part(&parts, r, has_all_parts || is_empty);
   }
   const size_t reported = unapplied->len;
   if (rc == DW_OK) rc = report_missed(s, c, &doubted, unapplied);
   c->needs_choice = unapplied->len > reported;
   if (rc == DW_OK) rc = report_missed(s, c, &parts, unapplied);
+  if (rc == DW_OK && c->is_member && !c->is_doubtful && unapplied->len == reported) rc = settle(s, &parts);
   buf_free(&parts);
   buf_free(&doubted);
   return rc;
@@ -357,18 +377,31 @@ static void say_what_may_lack(struct survey *s) {
   else
     say(s,
         "warning: %s this shard has been removed or replaced, erased keys may be back. No other running shard is known "
-        "to archive here, so the archive may lack the deployment's erasures%s%s. To apply them, " BRING_ERASURES,
+        "to archive here, so the archive may lack the deployment's erasures%s%s. If there are any, " BRING_ERASURES,
         has_departed ? "because" : "if", end_ms ? " after " : "", end_ms ? end.text : "", s->bucket->url);
 }
 
 /* ---- all clusters ---------------------------------------------------------------------------------- */
 
+static int check_clusters(struct survey *s, struct buf *unapplied) {
+  int rc = DW_OK;
+  s->chosen.bytes.len = 0;
+  EACH_OTHER(c, s) if (rc == DW_OK && c->is_successor && !c->is_doubtful) rc = check_cluster(s, c, unapplied);
+  EACH_OTHER(c, s) if (rc == DW_OK && (!c->is_successor || c->is_doubtful)) rc = check_cluster(s, c, unapplied);
+  return rc;
+}
+
 static int check_shard(struct survey *s, dw_engine *shard, struct restore_dir_end *end) {
   int rc = read_restored_data(s, shard);
   EACH_CLUSTER(c, s) rc = rc ? rc : read_cluster(s, c);
   EACH_OTHER(c, s) c->is_doubtful = may_be_copy(s, c) && !is_named(s, c);
-  EACH_OTHER(c, s) if (rc == DW_OK && c->is_successor && !c->is_doubtful) rc = check_cluster(s, c, &end->unapplied);
-  EACH_OTHER(c, s) if (rc == DW_OK && (!c->is_successor || c->is_doubtful)) rc = check_cluster(s, c, &end->unapplied);
+  const size_t reported = end->unapplied.len;
+  if (rc == DW_OK) rc = check_clusters(s, &end->unapplied);
+  if (rc == DW_OK &&
+      end->unapplied.len > reported) { /* a later cluster may have settled what an earlier one reported */
+    end->unapplied.len = reported;
+    rc = check_clusters(s, &end->unapplied);
+  }
   if (rc == DW_OK) rc = check_choice(s);
   if (rc == DW_OK) rc = add_chosen(s, end->erasures);
   if (rc == DW_OK) say_what_may_lack(s);
@@ -393,6 +426,7 @@ int restore_others_check(struct env *env, struct bucket *bucket, const struct re
     EACH_OTHER(c, s) rc = rc ? rc : report_unread(c, &end->unapplied);
   EACH_CLUSTER(c, s) archived_cluster_free(&c->archived);
   buf_free(&s->chosen.bytes);
+  buf_free(&s->settled);
   free(s->map);
   free(s);
   return rc || !listed ? rc : dw_fail_again(listed, &why);

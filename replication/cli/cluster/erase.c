@@ -292,7 +292,7 @@ static int report_parts(const struct cli_call *c, struct deployment *d, const st
 /* What the rounds of one `dabbawal erase` share. */
 struct rounds {
   const char *name;
-  char tag[2 * PART_TAG_BYTES + 1];
+  char tag[2 * PART_TAG_BYTES + 1]; /* empty once a shard of an older release has refused it */
   struct erasure_parts parts;
   bool has_found_keys;
 };
@@ -310,15 +310,28 @@ static int erase_on_shard(const struct deployed_shard *s, struct rounds *r, bool
   const char *kind = flag.prefix ? "PREFIX" : "KEY";
   char in_doubt[DW_ERASURE_ID_BYTES] = "";
   cJSON *started;
-  int rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD", r->tag), &started, in_doubt);
-  if (rc == DW_INVALID && !in_doubt[0]) /* an older release refuses the tag */
+  const char *tag = r->tag[0] ? r->tag : NULL;
+  int rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD", tag), &started, in_doubt);
+  if (rc == DW_INVALID && tag && !in_doubt[0]) {
+    r->tag[0] = 0;
     rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD"), &started, NULL);
+  }
   if (rc == DW_OK && is_reported)
     rc = erasure_parts_set(&r->parts, s->entry.name, field_text(started, "id"),
                            strtoull(field_id(started, "lsn"), NULL, 10));
   r->has_found_keys |= field_number(started, "keys") > 0;
   cJSON_Delete(started);
   return rc ? dw_fail_prefix(rc, "shard %s", s->entry.name) : DW_OK;
+}
+
+/* An untagged part matches only untagged ones, so after a refusal of the tag, the earlier shards get such a part too.
+ */
+static int erase_on_next(const struct deployment *d, size_t next, struct rounds *r, bool is_reported) {
+  const bool had_tag = r->tag[0] != 0;
+  int rc = erase_on_shard(&d->shards[next], r, is_reported);
+  for (size_t i = 0; rc == DW_OK && had_tag && !r->tag[0] && i < next; i++)
+    rc = erase_on_shard(&d->shards[i], r, false);
+  return rc;
 }
 
 /* Returns a number that changes whenever a shard begins an attempt to move slots. */
@@ -332,7 +345,7 @@ static uint64_t sum_of_attempts(const struct deployment *d) {
  * restore that the shard has all of its parts. */
 static int erase_with_new_tag(const struct deployment *d, struct rounds *r) {
   int rc = choose_tag(r);
-  for (size_t i = 0; rc == DW_OK && i < d->count; i++) rc = erase_on_shard(&d->shards[i], r, false);
+  for (size_t i = 0; rc == DW_OK && i < d->count; i++) rc = erase_on_next(d, i, r, false);
   return rc;
 }
 
@@ -347,11 +360,11 @@ static int erase_on_all(const char *node, struct deployment **d, struct rounds *
     for (size_t i = 0; rc == DW_OK && i < (*d)->count; i++) {
       if (!erasure_parts_miss(&r->parts, &(*d)->shards[i])) continue;
       erased = true;
-      rc = round < ROUNDS_MAX ? erase_on_shard(&(*d)->shards[i], r, true)
+      rc = round < ROUNDS_MAX ? erase_on_next(*d, i, r, true)
                               : dw_fail(DW_CONFLICT, "moves begin faster than the shards can erase; cancel them first");
     }
     if (rc) return rc;
-    if (!erased) return sum_of_attempts(*d) == attempts ? DW_OK : erase_with_new_tag(*d, r);
+    if (!erased) return !r->tag[0] || sum_of_attempts(*d) == attempts ? DW_OK : erase_with_new_tag(*d, r);
     deployment_free(*d);
     rc = deployment_look(node, d);
   }

@@ -99,7 +99,7 @@ static int check_confirmation(const struct cli_call *c, const struct deployment 
                       "shard %s has been removed; to read its keys, run dabbawal shard leave %s --force", s->entry.name,
                       s->primary);
     if (needs_confirmation(s) && !shard_flag.replace_running && check_stopped(c, s)) return EXIT_RUNTIME;
-    if (needs_confirmation(s) && !shard_flag.ignore_erasures && shard_check_erasures(c, d, s)) return EXIT_RUNTIME;
+    if (needs_confirmation(s) && shard_check_erasures(c, d, s)) return EXIT_RUNTIME;
   }
   if (d->count == 1 && !d->shards[0].is_confirmed && !shard_flag.alone)
     return cli_fail(c->name, EXIT_RUNTIME,

@@ -69,7 +69,7 @@ struct progress_text {
 struct progress_text shard_describe_move(const cJSON *status);
 cJSON *shard_read_status(const struct deployed_shard *); /* the caller deletes it. NULL: no answer */
 /* Gets the JSON array of DW.ERASE LIST, which the caller deletes. After an error, *list is NULL. */
-int shard_list_erasures(const char *node, bool inherited, cJSON **list);
+int shard_list_erasures(const char *node, bool as_parts, cJSON **list);
 
 /* ---- waiting.c --------------------------------------------------------------------------------------- */
 
@@ -79,7 +79,8 @@ int shard_check_one_serves(const struct cli_call *, const struct deployment *);
 
 /* ---- missed_erasures.c ------------------------------------------------------------------------------- */
 
-/* Fails if the other shards have made an erasure that this reachable, unconfirmed one lacks. */
+/* Fails if another shard has an erasure that this reachable, unconfirmed one lacks. With --ignore-erasures, it warns.
+ */
 int shard_check_erasures(const struct cli_call *, const struct deployment *, const struct deployed_shard *);
 
 /* ---- removed_files.c --------------------------------------------------------------------------------- */

@@ -14,14 +14,8 @@ import clock
 from nodes import Node, dabbawal, patiently, tool
 from processes import HOST, PATIENCE_S, await_, eventually
 from scenes import has_lua, play, says
+from shard_cli import HIGH, LOW, restore, shard
 from shard_cluster import PASSWORD, Shard, Shards
-
-LOW, HIGH = "{b}", "{a}"  # hash tags of the slots 3300 and 15495
-
-
-def shard(*words, **options):
-    """A shard among the words stands for its addresses."""
-    return dabbawal("shard", *(getattr(word, "addresses", word) for word in words), **options)
 
 
 def status(seed, **options):
@@ -30,13 +24,6 @@ def status(seed, **options):
 
 def by_name(seed, field):
     return {one["name"]: one[field] for one in status(seed)["shards"]}
-
-
-def restore(shards, old, name, *options):
-    """Returns the restored cluster, which has new addresses."""
-    node = Node(shards.processes, name)
-    says(dabbawal("restore", shards.archive_url(old.name), node.dir, "--go-on", *options), "dabbawal shard confirm")
-    return Shard(old.name, [node.start()])
 
 
 def await_missed(lost, *others):
@@ -182,74 +169,6 @@ def a_running_follower_prevents_a_confirmation(processes):
     says(shard("confirm", new, "--alone", code=1), f"still runs at {follower.address}", "promote it")
     says(new.ask("GET", LOW), "CLUSTERDOWN")
     says(shard("confirm", new, "--alone", "--replace-running"), f"still run, so stop them: {follower.address}")
-
-
-def a_missed_erasure_prevents_a_confirmation(processes):
-    shards = Shards(processes, archive=True)
-    (a,) = shards.start("a")
-    dabbawal("erase", a.addresses, "older than b", "--wait")
-    (b,) = shards.start("b")
-    shards.move("8192-16383", b)
-    b.call("MSET", f"{HIGH}early", "v", f"{HIGH}late", "v")
-    dabbawal("erase", a.addresses, f"{HIGH}early", "--wait")
-    point = b.primary.await_archived()
-    stale = restore(shards, b, "stale")
-    dabbawal("erase", a.addresses, f"{HIGH}late", "--wait")
-    b.primary.await_archived()
-    b.primary.kill()
-    says(shard("confirm", stale, code=1), "has missed 1 erasure,", "restore it again")
-    shard("confirm", stale, "--ignore-erasures", "--dry-run")
-    new = restore(shards, b, "new", "--to-lsn", point)
-    shard("confirm", new)
-    assert new.call("KEYS", "*") == []
-
-
-def another_part_does_not_hide_a_missed_erasure(processes):
-    shards = Shards(processes, archive=True)
-    a, b = shards.start("a", "b")
-    shards.move("8192-16383", b)
-    b.call("DW.ERASE", "KEY", "only here", "SHARD")
-    b.primary.await_archived()
-    stale = restore(shards, b, "stale")
-    dabbawal("erase", a.addresses, HIGH)
-    b.primary.kill()
-    says(shard("confirm", stale, code=1), "has missed 1 erasure,")
-
-
-def restored_shards_compare_their_erasures(processes):
-    shards = Shards(processes, archive=True)
-    (a,) = shards.start("a")
-    dabbawal("erase", a.addresses, "older than b and c")
-    b, c = shards.start("b", "c")
-    shards.move("8192-16383", b)
-    shards.move("16383", c)
-    for key in "by a program", "by the same program":
-        for one in a, b, c:
-            one.call("DW.ERASE", "KEY", key, "SHARD")
-    c.primary.await_archived()
-    stale = restore(shards, c, "stale")
-    dabbawal("erase", a.addresses, HIGH, "--wait")
-    for one in a, b, c:
-        one.primary.await_archived()
-        one.primary.kill()
-    new = [restore(shards, one, f"new-{one.name}") for one in (a, b, c)]
-    says(shard("confirm", *new[:2], stale, code=1), f"{stale.addresses} has missed 1 erasure,")
-    shard("confirm", *new)
-
-
-@clock.controlled()
-def a_forced_promotion_has_missed_an_old_erasure(processes):
-    shards = Shards(processes)
-    a, b = shards.add("a", nodes=3), shards.add("b")
-    shards.move("8192-16383", b)
-    primary, other, behind = a.nodes
-    behind.stop()
-    dabbawal("erase", a.addresses, LOW)
-    primary.kill()
-    other.kill()
-    clock.skip(120)
-    dabbawal("promote", behind.start().resp, "--force", *patiently(behind))
-    says(shard("confirm", behind.address, code=1), "has missed 1 erasure,")
 
 
 def a_frozen_node_counts_as_running(processes):
@@ -534,7 +453,5 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      shards_get_new_addresses, a_restored_plan_does_not_prevent_a_claim, an_interrupted_add_cannot_take_a_used_name,
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
-     a_missed_erasure_prevents_a_confirmation, another_part_does_not_hide_a_missed_erasure, restored_shards_compare_their_erasures,
-     a_forced_promotion_has_missed_an_old_erasure,
      a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
      a_host_that_drops_connections_needs_force)

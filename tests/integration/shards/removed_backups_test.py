@@ -15,7 +15,7 @@ from scenes import play, says
 from shard_cluster import Shard, Shards
 
 KEYS = "erased", "rewritten", "kept"
-NOT_APPLIED, MAY_LACK = "not applied, so erased keys may be back", "--from NODE` with a node of a running shard, and restore again"
+NOT_APPLIED, MAY_LACK = "not applied, so erased keys may be back", "--from NODE --one-shard` with a node that serves slots, and restore again"
 
 
 class Deployment(Shards):
@@ -120,8 +120,8 @@ def erasures_outlast_their_shards_and_names(processes):
     shards.restore(first, before_removal, "--keys", "", "--into", third.addresses, url=separate)
     assert [third.call("GET", key) for key in ("erased", "kept")] == [None, "new"]
     assert shards.restored(first, before_removal, MAY_LACK, url=separate) == ["new"] * 3
-    says(shards.said, f"`dabbawal backup {separate} --from NODE`")
-    dabbawal("backup", separate, "--from", third.addresses)
+    says(shards.said, f"`dabbawal backup {separate} --from NODE --one-shard`")
+    dabbawal("backup", separate, "--from", third.addresses, "--one-shard")
     says(dabbawal("erase", third.addresses, "kept"), "If it had an archive of its own, run 'dabbawal backup URL --from NODE'")
     assert shards.restored(first, before_removal, "erasures after 20", url=separate) == [None, "new", "new"]
     dabbawal("archive", "verify", shards.url, "--cluster", third.id, "--key-file", "master.key")
@@ -194,7 +194,8 @@ def a_copy_for_tests_erases_nothing_in_its_original(processes):
     shards.erase(copy, "erased")
     says(shards.restore(original, old, "undecided", code=2), f"copies for tests: {copy.id}.", "--successors none")
     says(shards.restore(original, old, "undecided", "--successors", copy.id[:8], code=2), "full cluster ids")
-    says(shards.restore(original, old, "undecided", "--successors", f"{copy.id},{'0' * 32}", code=2), "another cluster of this archive")
+    says(shards.restore(original, old, "undecided", "--successors", f"{copy.id},{'0' * 32}", code=2), "has not recorded")
+    says(shards.restore(original, old, "undecided", "--successors", shards.cluster("unrelated").id, code=2), "has not recorded")
     shards.restore(original, old, "undecided", "--successors", "none")
     assert shards.restored(original, old, MAY_LACK, NOT_APPLIED, successors="none") == ["old"] * 3
     assert shards.restored(original, old, successors=copy.id) == [None, "old", "old"]
@@ -263,6 +264,18 @@ def the_parts_that_a_shard_lacks_are_reported(processes):
     dabbawal("shard", "confirm", stale.addresses, "--ignore-erasures")
     assert shards.restored(stale, stale.primary.await_archived(), NOT_APPLIED, NOT_APPLIED) == ["old"] * 3
     says(shards.said, f"1 erasure of cluster {a.id}", f"1 erasure of cluster {b.id}")
+    shards.erase(a, "erased")
+    assert shards.restored(stale, stale.primary.await_archived()) == [None, "old", "old"]
+
+
+def a_shard_without_slots_has_missed_nothing(processes):
+    shards = Deployment(processes)
+    a, _ = shards.pair()
+    shards.erase(a, "erased")
+    c = shards.cluster("c")
+    dabbawal("shard", "add", a.addresses, "c", c.addresses)
+    c.await_status("the cleanup", lambda status: not status["garbage_slots"])
+    assert shards.restored(c, c.primary.await_archived()) == [None] * 3
 
 
 @clock.controlled()
@@ -274,7 +287,7 @@ def an_archive_of_its_own_says_what_it_may_lack(processes):
     def restore(directory):
         return dabbawal("restore", shards.archive_url("a"), directory, "--to-lsn", last)
 
-    command = f"`dabbawal backup {shards.archive_url('a')} --from NODE`"
+    command = f"`dabbawal backup {shards.archive_url('a')} --from NODE --one-shard`"
     says(restore("lost-or-removed-by-force"), "warning: if this shard has been removed or replaced", command)
     says(dabbawal("shard", "remove", b.addresses, "a"), "dabbawal backup URL --from NODE")
     says(restore("removed"), "warning: because this shard has been removed or replaced", command)
@@ -309,5 +322,5 @@ def shards_can_leave_an_archive_without_a_trace(processes):
 play(erasures_outlast_their_shards_and_names, a_cluster_keeps_the_keys_that_were_never_the_deployments, a_lost_shard_with_a_fast_clock_is_covered,
      erasures_reach_the_clusters_that_restores_have_replaced, a_copy_for_tests_erases_nothing_in_its_original,
      one_successor_stands_for_a_restore_of_all_shards, a_restore_to_before_the_first_shard_says_what_it_may_lack,
-     shards_can_leave_an_archive_without_a_trace,
+     shards_can_leave_an_archive_without_a_trace, a_shard_without_slots_has_missed_nothing,
      a_name_is_reused_unnoticed_and_a_copy_is_backed_up, the_parts_that_a_shard_lacks_are_reported, an_archive_of_its_own_says_what_it_may_lack)

@@ -239,39 +239,41 @@ static int add_details(dw_engine *e, const dw_erasure *r, uint64_t kept, const c
   return added ? erasure_add_unpurged_nodes(e, r, o) : dw_fail_nomem(sizeof *o);
 }
 
-static int latest_first(const void *x, const void *y) {
-  const struct erasure *a = x, *b = y;
-  return (a->requested_ms < b->requested_ms) - (a->requested_ms > b->requested_ms);
+static bool add_part(cJSON *list, struct part_record p) {
+  char id[DW_ERASURE_ID_BYTES];
+  cJSON *o = json_append_object(list);
+  hash128_hex(&p.id, id);
+  return json_text(o, "id", id) && json_bool(o, "prefix", p.prefix_len != 0) &&
+         json_u64(o, "requested_ms", p.requested_ms) && json_id(o, "lsn", p.lsn) && json_id(o, "name", p.name) &&
+         json_id(o, "maker", p.maker) && json_bool(o, "own", p.is_own);
 }
 
-static int list_inherited(struct admin_call *call) {
+static int list_parts(struct admin_call *call) {
   struct erasure_set set = {0};
-  char id[DW_ERASURE_ID_BYTES];
+  struct buf parts = {0};
   cJSON *out = cJSON_CreateArray();
-  int rc = out ? erasures_inherited(call->e, &set) : dw_fail_nomem(sizeof *out);
-  const size_t count = erasure_set_count(&set);
-  if (count) qsort(set.bytes.data, count, sizeof(struct erasure), latest_first);
-  for (size_t i = 0; rc == DW_OK && i < count && i < LISTED_MAX; i++) {
+  int rc = out ? erasures_changed(call->e, NULL, &(dw_lsn){0}, &set) : dw_fail_nomem(sizeof *out);
+  if (rc == DW_OK) rc = erasures_inherited(call->e, &set);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
     const struct erasure *r = erasure_set_at(&set, i);
-    if (!erasure_id_ends(&r->id, INHERITED_ID_SUFFIX)) continue;
-    const struct hash128 original = inherited_original_id(r);
-    cJSON *o = json_append_object(out);
-    hash128_hex(&original, id);
-    if (!json_text(o, "id", id) || !json_bool(o, "prefix", r->prefix_len != 0) ||
-        !json_u64(o, "requested_ms", r->requested_ms))
-      rc = dw_fail_nomem(sizeof *o);
+    const struct part_record p = part_of(r);
+    if (erasure_is_part(r) && !r->remote) rc = buf_append(&parts, &p, sizeof p);
   }
   buf_free(&set.bytes);
+  parts_drop_duplicates(&parts);
+  for (size_t i = 0; rc == DW_OK && i < parts_count(&parts); i++)
+    if (!add_part(out, *parts_at(&parts, i))) rc = dw_fail_nomem(sizeof *out);
+  buf_free(&parts);
   return admin_reply_json(call, out, rc);
 }
 
 static int parse_list(struct admin_call *call) {
-  if (call->cmd.argc == 2 || (call->cmd.argc == 3 && cmd_is(&call->cmd, 2, "INHERITED"))) return DW_OK;
-  return dw_fail(DW_INVALID, "usage: DW.ERASE LIST [INHERITED]");
+  if (call->cmd.argc == 2 || (call->cmd.argc == 3 && cmd_is(&call->cmd, 2, "PARTS"))) return DW_OK;
+  return dw_fail(DW_INVALID, "usage: DW.ERASE LIST [PARTS]");
 }
 
 static int list(struct admin_call *call) {
-  if (call->cmd.argc > 2) return list_inherited(call);
+  if (call->cmd.argc > 2) return list_parts(call);
   size_t count = 0;
   char shard[SHARD_NAME_BYTES];
   struct buf kept = {0};
@@ -379,7 +381,7 @@ ADMIN_COMMAND(erase_command) = {.parse = parse_scope,
 static const struct subcommand subs[] = {
     {"key", -3, ADMIN_CHANGE, erase_command, "<key> [SHARD [<tag>]]", "Erases the key in all databases, and returns the new erasure as JSON. One of several shards needs SHARD, and then erases only its own copies. The tag is 12 random hex digits. Give all shards the same one, so that a restore can tell whether a shard has missed the erasure.", 0},
     {"prefix", -3, ADMIN_CHANGE, erase_command, "<prefix> [SHARD [<tag>]]", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
-    {"list", -2, PERM_MONITOR, list_command, "[INHERITED]", "Returns up to 10,000 erasures as JSON, the open ones first. With INHERITED, it returns the id, prefix and requested_ms of the latest erasures of other shards that moves have brought here.", 0},
+    {"list", -2, PERM_MONITOR, list_command, "[PARTS]", "Returns up to 10,000 erasures as JSON, the open ones first. With PARTS, it returns what `dabbawal shard confirm` compares: a short form of all erasures, including those of other shards that moves have brought here.", 0},
     {"status", -3, PERM_MONITOR, status_command, "<id> [KEEP <policy>]", "Returns one erasure as JSON, with the backups that may still hold its keys, and until when this retention policy keeps them.", 0},
 };
 

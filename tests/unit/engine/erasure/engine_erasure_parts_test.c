@@ -7,10 +7,11 @@
 static struct buf theirs, own;
 
 /* The tag 0 makes an untagged part. */
-static void add(struct buf *list, uint8_t tag, dw_lsn lsn, uint64_t ms) {
-  struct part_record p = {.lsn = lsn, .requested_ms = ms};
+static struct part_record *add(struct buf *list, uint8_t tag, dw_lsn lsn, uint64_t ms) {
+  struct part_record p = {.lsn = lsn, .requested_ms = ms, .is_own = true};
   if (tag) part_set_tag(&p.id, (const uint8_t[PART_TAG_BYTES]){tag});
   ck_assert_int_eq(buf_append(list, &p, sizeof p), DW_OK);
+  return parts_at(list, parts_count(list) - 1);
 }
 
 /* Returns a bit for the LSN of each missed part, and empties the lists. */
@@ -55,12 +56,46 @@ START_TEST(a_match_covers_only_parts_that_are_earlier_in_the_log_and_in_time) {
 }
 END_TEST
 
+START_TEST(a_part_that_a_restore_has_applied_covers_no_earlier_one) {
+  add(&theirs, 1, 1, 5);
+  add(&theirs, 2, 2, HOUR_MS);
+  add(&own, 2, 1, HOUR_MS)->is_own = false;
+  ck_assert_uint_eq(missed(), 1u << 1);
+}
+END_TEST
+
+START_TEST(only_the_last_erasure_of_a_name_counts) {
+  add(&theirs, 1, 1, 5)->name = 7; /* the time is frozen */
+  add(&theirs, 2, 2, 5)->name = 7;
+  add(&theirs, 3, 3, 5)->name = 8;
+  add(&theirs, 4, 4, 5)->name = 8;
+  add(&theirs, 4, 5, 5)->name = 8; /* a second round */
+  add(&own, 2, 1, 5);
+  add(&own, 3, 2, 5);
+  ck_assert_uint_eq(missed(), 1u << 5);
+}
+END_TEST
+
+START_TEST(a_copy_or_a_second_round_does_not_stand_for_another_erasure) {
+  add(&theirs, 0, 1, 10);
+  add(&theirs, 0, 2, 20);
+  add(&own, 0, 1, 11)->name = 7;
+  add(&own, 0, 2, 12)->name = 7;
+  add(&own, 0, 0, 10)->maker = 1;
+  add(&own, 0, 0, 13)->maker = 2;
+  ck_assert_uint_eq(missed(), 1u << 2);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("erasure_parts");
   TCase *t = tcase_create("all");
   tcase_add_test(t, tags_match_whatever_the_clocks_say);
   tcase_add_test(t, an_untagged_part_matches_one_other_within_a_minute);
   tcase_add_test(t, a_match_covers_only_parts_that_are_earlier_in_the_log_and_in_time);
+  tcase_add_test(t, a_part_that_a_restore_has_applied_covers_no_earlier_one);
+  tcase_add_test(t, only_the_last_erasure_of_a_name_counts);
+  tcase_add_test(t, a_copy_or_a_second_round_does_not_stand_for_another_erasure);
   suite_add_tcase(s, t);
   return check_main(s);
 }
