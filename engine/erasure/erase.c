@@ -419,7 +419,10 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   int rc = q->shard_only ? DW_OK : erasure_check_only_shard(e);
   if (rc == DW_OK) rc = cipher_load();
   if (rc == DW_OK) rc = env->ops->random(env, &q->record.id, sizeof q->record.id);
-  if (q->tag || !q->shard_only) part_set_tag(&q->record.id, q->tag);
+  if (!(engine_features(e) & BLOCK_FEATURE_SHARDING))
+    part_set_unsharded(&q->record.id);
+  else if (q->tag || !q->shard_only)
+    part_set_tag(&q->record.id, q->tag);
   if (!q->name.n) q->record.id = erasure_id_with(q->record.id, PURGE_ID_SUFFIX);
   if (rc == DW_OK) rc = env->ops->random(env, q->record.secret, sizeof q->record.secret);
   if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);

@@ -16,6 +16,12 @@ int inherited_export(struct slice key, struct slice value, dw_batch *out);
 /* On the target. Returns true if inherited_export could have made this put. Pure. */
 bool inherited_is_valid(struct slice key, struct slice value);
 
+/* These two pass the records on without a move. They block, and any thread may call them. The first appends all that
+ * inherited_export would, and has the errors of reading the store. The second is for a primary, and has the errors of a
+ * write, and DW_INVALID for any other bytes. It may have stored some of the records after an error. */
+int inherited_export_all(dw_engine *, struct buf *out);
+int inherited_adopt_all(dw_engine *, struct slice records);
+
 /* Returns the id of the erasure of which the record is a copy. For any other record, and for a copy that an older
  * release has made, it returns the record's own id. Pure. */
 struct hash128 inherited_original_id(const struct erasure *);

@@ -3,7 +3,11 @@
 #ifndef DW_ENGINE_ERASURE_INTERFACE_PARTS_H
 #define DW_ENGINE_ERASURE_INTERFACE_PARTS_H
 
-#include "engine/erasure/record.h"
+#include "dabbawal.h"
+#include "wal/base/bytes.h"
+#include "wal/base/hash.h"
+
+struct erasure;
 
 /* Two shards record one event within this time, including the difference of their clocks. */
 #define SAME_EVENT_MS 60000u
@@ -13,20 +17,23 @@
  * the end of its random id becomes the tag. */
 void part_set_tag(struct hash128 *id, const uint8_t tag[PART_TAG_BYTES]);
 
+/* Marks the id of an erasure in a cluster that has never been a shard. It concerns no other cluster. */
+void part_set_unsharded(struct hash128 *id);
+
 struct part_record {
   struct hash128 id;
   dw_lsn lsn; /* 0 for a copy that a move has brought */
   uint64_t requested_ms;
-  uint64_t name;               /* equal for the erasures of one name by one maker, and 0 if it is not known */
-  uint32_t maker;              /* equal for all parts that one cluster has made */
-  uint32_t prefix_len;         /* or any other number that is the same for all parts of an erasure */
-  bool is_own;                 /* the cluster has made it, and has got it neither from a move nor from a restore */
-  bool is_covered;             /* the shard that is being checked has its own part, or needs none */
-  bool is_repeated, is_shared; /* for parts_match only */
+  uint64_t name;       /* equal for the erasures of one name by one maker, and 0 if it is not known */
+  uint32_t maker;      /* stands for the secret, which a cluster keeps until a restore applies other parts */
+  uint32_t prefix_len; /* or any other number that is the same for all parts of an erasure */
+  bool is_covered;     /* the shard that is being checked has its own part, or needs none */
+  bool is_repeated;    /* parts_match sets it if the list has a later erasure of the same name */
 };
 
 bool part_is_tagged(const struct part_record *);
-bool erasure_is_part(const struct erasure *); /* true for an erasure that names keys, and for a copy of one */
+bool part_id_concerns_shards(const struct hash128 *);
+bool erasure_is_part(const struct erasure *); /* true for a shard's erasure that names keys, and for a copy of one */
 /* The result reveals neither the erased name nor enough of the secret to test a guess. */
 struct part_record part_of(const struct erasure *);
 
@@ -40,6 +47,8 @@ static inline size_t parts_count(const struct buf *list) {
 
 /* Of several parts with one tag, keeps only the one with the highest LSN. */
 void parts_drop_duplicates(struct buf *list);
+/* The list must be unchanged since parts_drop_duplicates. Returns false for an untagged part. */
+bool parts_have_tag(const struct buf *list, const struct part_record *);
 /* Sets is_covered in `theirs`, whose records come from one other shard. It drops the duplicates there, and reorders
  * both lists. */
 void parts_match(struct buf *theirs, struct buf *own);

@@ -2,8 +2,13 @@
 #include "engine/erasure/interface/inherited.h"
 
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/key_guard.h"
 #include "engine/erasure/internal.h"
+#include "engine/shard/shard.h"
 #include "wal/base/service/clock.h"
+#include "wal/base/status.h"
+
+#define COMMIT_BYTES (1u << 20)
 
 /* The erasure of a linked cluster covers only linked keys, which a shard does not have. */
 int inherited_export(struct slice key, struct slice value, dw_batch *out) {
@@ -43,6 +48,49 @@ bool inherited_is_valid(struct slice key, struct slice value) {
 int inherited_adopt(struct write_view *v, dw_batch *out, struct slice key, struct slice value) {
   const int rc = write_view_get(v, NS_ERASURES, key.data, key.n, write_view_ignore_value, NULL);
   return rc == DW_NOT_FOUND ? batch_put_in(out, NS_ERASURES, key.data, key.n, value.data, value.n) : rc;
+}
+
+static int export_one(void *batch, struct slice key, struct slice value) {
+  return inherited_export(key, value, batch);
+}
+
+int inherited_export_all(dw_engine *e, struct buf *out) {
+  dw_snapshot *snapshot = NULL;
+  dw_batch *batch = dw_batch_create();
+  int rc = batch ? dw_snapshot_create(e, NULL, &snapshot) : DW_NO_MEMORY;
+  if (rc == DW_OK) rc = erasure_scan(snapshot, NS_ERASURES, (struct slice){(const uint8_t *)"", 0}, export_one, batch);
+  if (rc == DW_OK) rc = buf_append(out, batch->body.data, batch->body.len);
+  dw_snapshot_destroy(snapshot);
+  dw_batch_destroy(batch);
+  return rc;
+}
+
+/* A commit takes the records from `first` on, and sets `end`. */
+struct adoption {
+  struct slice records;
+  size_t first, end;
+};
+
+static int decide_adoption(void *arg, struct write_view *v, dw_batch *out) {
+  struct adoption *a = arg;
+  struct wal_op op;
+  int rc = DW_OK;
+  write_view_skip_guard(v);
+  for (a->end = a->first; rc == DW_OK && a->end < a->records.n && a->end - a->first < COMMIT_BYTES;) {
+    if (body_next_op(a->records.data, a->records.n, &a->end, &op) || op.type != OP_PUT || op.key[0] != NS_ERASURES ||
+        !inherited_is_valid((struct slice){op.key + 1, op.klen - 1}, (struct slice){op.val, op.vlen}))
+      return dw_fail(DW_INVALID, "the argument is not a shard's records of erasures");
+    rc = inherited_adopt(v, out, (struct slice){op.key + 1, op.klen - 1}, (struct slice){op.val, op.vlen});
+  }
+  return rc;
+}
+
+int inherited_adopt_all(dw_engine *e, struct slice records) {
+  struct adoption a = {.records = records};
+  int rc = shard_in_use(e) && shard_is_confirmed(e) ? DW_OK : dw_fail(DW_INVALID, "this is not a confirmed shard");
+  for (; rc == DW_OK && a.first < records.n; a.first = a.end)
+    rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_adoption, &a}, NULL);
+  return rc;
 }
 
 /* The first half differs for each event, so older releases pass a new kind of event on but do not act on it. */

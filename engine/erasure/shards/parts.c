@@ -4,30 +4,40 @@
 #include <stdlib.h>
 
 #include "engine/erasure/interface/inherited.h"
-#include "wal/base/minmax.h"
+#include "engine/erasure/record.h"
 
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
 
-static const uint8_t tag_mark[] = {0xe7, 0xa9}; /* precedes the tag in the second half of an id */
+/* The second half of an id can begin with one of these. The ids of older releases are random, so the mark that excuses
+ * a part is the longer one. */
+static const uint8_t tag_mark[] = {0xe7, 0xa9}, unsharded_mark[] = {0xe7, 0xaa, 0x51, 0x3c};
 
 void part_set_tag(struct hash128 *id, const uint8_t tag[PART_TAG_BYTES]) {
   memcpy(id->b + 8, tag_mark, sizeof tag_mark);
   if (tag) memcpy(id->b + 8 + sizeof tag_mark, tag, PART_TAG_BYTES);
 }
 
-bool erasure_is_part(const struct erasure *r) {
-  return !erasure_id_is_special(&r->id) || erasure_id_ends(&r->id, INHERITED_ID_SUFFIX);
+void part_set_unsharded(struct hash128 *id) {
+  memcpy(id->b + 8, unsharded_mark, sizeof unsharded_mark);
 }
 
-/* A restore records an erasure at a later time than that of its request. */
+bool part_id_concerns_shards(const struct hash128 *id) {
+  return memcmp(id->b + 8, unsharded_mark, sizeof unsharded_mark) != 0 && !erasure_id_is_purge(id) &&
+         !erasure_id_ends(id, REMOVAL_ID_SUFFIX);
+}
+
+bool erasure_is_part(const struct erasure *r) {
+  const struct hash128 id = inherited_original_id(r);
+  return !r->remote && part_id_concerns_shards(&id);
+}
+
 struct part_record part_of(const struct erasure *r) {
   return (struct part_record){.id = inherited_original_id(r),
                               .lsn = r->recorded_lsn,
                               .requested_ms = r->requested_ms,
                               .name = get_u64(r->digest),
                               .maker = (uint32_t)hash64(r->secret, sizeof r->secret),
-                              .prefix_len = r->prefix_len,
-                              .is_own = !erasure_id_is_special(&r->id) && r->requested_ms == r->recorded_ms};
+                              .prefix_len = r->prefix_len};
 }
 
 /* ---- orders ---------------------------------------------------------------------------------------- */
@@ -42,26 +52,26 @@ static int compare_kinds(const struct part_record *a, const struct part_record *
   return part_is_tagged(a) ? memcmp(a->id.b + 8, b->id.b + 8, 8) : COMPARE(a->prefix_len, b->prefix_len);
 }
 
-/* A restore can freeze the time, so that only the LSNs differ. */
-static int compare_times(const struct part_record *a, const struct part_record *b) {
-  return a->requested_ms != b->requested_ms ? COMPARE(a->requested_ms, b->requested_ms) : COMPARE(a->lsn, b->lsn);
+/* The LSNs come first, because a restore can set the time back and freeze it. Copies have only their times. */
+static int compare_positions(const struct part_record *a, const struct part_record *b) {
+  return a->lsn != b->lsn ? COMPARE(a->lsn, b->lsn) : COMPARE(a->requested_ms, b->requested_ms);
 }
 
 static int by_name(const void *x, const void *y) {
   const struct part_record *a = x, *b = y;
   if (a->name != b->name) return COMPARE(a->name, b->name);
-  return a->prefix_len != b->prefix_len ? COMPARE(a->prefix_len, b->prefix_len) : compare_times(a, b);
+  return a->prefix_len != b->prefix_len ? COMPARE(a->prefix_len, b->prefix_len) : compare_positions(a, b);
 }
 
 static int by_kind_and_maker(const void *x, const void *y) {
   const struct part_record *a = x, *b = y;
   const int order = compare_kinds(a, b);
-  return order ? order : a->maker != b->maker ? COMPARE(a->maker, b->maker) : compare_times(a, b);
+  if (order || a->maker != b->maker) return order ? order : COMPARE(a->maker, b->maker);
+  return a->requested_ms != b->requested_ms ? COMPARE(a->requested_ms, b->requested_ms) : COMPARE(a->lsn, b->lsn);
 }
 
-static int newest_first(const void *x, const void *y) {
-  const struct part_record *a = x, *b = y;
-  return a->lsn != b->lsn ? COMPARE(b->lsn, a->lsn) : compare_times(a, b);
+static int by_kind(const void *x, const void *y) {
+  return compare_kinds(x, y);
 }
 
 static void sort(struct buf *list, int (*compare)(const void *, const void *)) {
@@ -84,11 +94,16 @@ void parts_drop_duplicates(struct buf *list) {
   list->len = count * sizeof(struct part_record);
 }
 
+bool parts_have_tag(const struct buf *list, const struct part_record *p) {
+  return list->len && part_is_tagged(p) && bsearch(p, list->data, parts_count(list), sizeof *p, by_kind);
+}
+
 static void mark_repeated(struct buf *list) {
   sort(list, by_name);
   for (size_t i = 0; i + 1 < parts_count(list); i++) {
     struct part_record *p = parts_at(list, i);
-    p->is_repeated = p->name && p->name == p[1].name && p->prefix_len == p[1].prefix_len && compare_times(p, p + 1) < 0;
+    p->is_repeated =
+        p->name && p->name == p[1].name && p->prefix_len == p[1].prefix_len && compare_positions(p, p + 1) < 0;
   }
 }
 
@@ -112,7 +127,6 @@ static void pair_groups(struct part_record *a, const struct part_record *a_end, 
       b++;
     } else {
       a->is_covered = true;
-      a->is_shared |= b->is_own;
       a++;
       b++;
     }
@@ -133,22 +147,12 @@ static void pair_all(struct buf *theirs, struct buf *own) {
   }
 }
 
-/* A shard that has made its part of a later erasure was confirmed then, so an earlier one is from before it was added,
- * or from a command that failed. The margin allows for two commands that reach the shards in different orders. */
-static void cover_earlier(struct buf *theirs) {
-  uint64_t latest_ms = 0;
-  sort(theirs, newest_first);
-  for (size_t i = 0; i < parts_count(theirs); i++) {
-    struct part_record *p = parts_at(theirs, i);
-    if (p->is_shared) latest_ms = greatest(latest_ms, p->requested_ms);
-    p->is_covered |= p->is_repeated || p->requested_ms + SAME_EVENT_MS < latest_ms;
-  }
-}
-
 void parts_match(struct buf *theirs, struct buf *own) {
   parts_drop_duplicates(theirs);
   mark_repeated(theirs);
   mark_repeated(own);
   pair_all(theirs, own);
-  cover_earlier(theirs);
+  /* A copy has no LSN, so nothing proves that it precedes its repetition. */
+  for (size_t i = 0; i < parts_count(theirs); i++)
+    parts_at(theirs, i)->is_covered |= parts_at(theirs, i)->is_repeated && parts_at(theirs, i)->lsn;
 }

@@ -73,6 +73,20 @@ static void print_timelines(const struct run *r) {
         (ull)s->from.lsn + 1, (ull)s->last, (ull)s->epoch, (ull)s->epoch);
 }
 
+/* The clock of a restored cluster can be frozen from its first commit on, and only then do so many commits share a
+ * time. */
+static void say_frozen_time(const struct run *r) {
+  const struct catalog_run *first = r->catalog.run_count ? r->catalog.runs : NULL;
+  const struct restore_plan *p = &r->plan;
+  if (r->opt->target.kind != TIMELINE_TO_TIME || !first || first->first_ns != p->stop_ns ||
+      p->stop_lsn <= first->from.lsn + 1)
+    return;
+  say(r,
+      "warning: LSN %llu to %llu all have the time %s, as after a restore until `dabbawal go-on`. They are all "
+      "restored, although some may be later than --to-time. To stop among them, give --to-lsn instead",
+      (ull)first->from.lsn + 1, (ull)p->stop_lsn, rfc3339_format(p->stop_ns).text);
+}
+
 static int goes_on(void *arg) {
   struct run *r = arg;
   const uint64_t now = env_mono_ns(r->env), all = r->report->base.bytes + r->report->log_bytes;
@@ -330,8 +344,8 @@ static void say_unapplied(struct run *r, const struct buf *names) {
   const struct erasure_name *all = (const struct erasure_name *)(const void *)names->data;
   const char *of_other =
       r->report->features & BLOCK_FEATURE_SHARDING
-          ? "The archive does not show that this shard has had them too. Erase the keys again, unless that cluster is "
-            "unrelated or a copy for tests"
+          ? "This shard may have missed them, unless that cluster is unrelated or a copy for tests. `dabbawal shard "
+            "confirm` checks again, and says how to erase the keys"
           : "If that cluster has had the same data, for example through a restore, erase the keys again";
   char cluster[33], id[33];
   for (size_t first = 0, end = 0, count = names->len / sizeof *all; first < count; first = end) {
@@ -481,6 +495,7 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
   if (rc == DW_OK) rc = restore_plan_make(&r.catalog, &r.bases, &opt->target, &r.plan);
   say_faults(&r);
   print_timelines(&r);
+  if (rc == DW_OK) say_frozen_time(&r);
   if (rc == DW_OK && (!opt->dry_run || key_source_set(opt->key)))
     rc = load_keys(&r); /* after the plan, so that it has the keys of all planned objects */
   if (rc == DW_OK)

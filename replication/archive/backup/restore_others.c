@@ -42,7 +42,8 @@ struct survey {
   struct hash128 deployment; /* whose data is restored; zero if the cluster had left */
   bool has_own_departure;    /* the restored data has the record of it */
   struct erasure_set chosen;
-  struct buf settled; /* the tagged parts of the shards with which the restored data agrees completely */
+  struct buf own_tags; /* the parts that the restored cluster has made or applied */
+  struct buf settled;  /* the tagged parts of the shards with which the restored data agrees completely */
   size_t count;
   struct cluster all[CATALOG_MAX_CLUSTERS + 1]; /* the restored cluster is the first */
 };
@@ -180,27 +181,31 @@ static bool may_be_copy(struct survey *s, const struct cluster *c) {
 /* The erasures of a copy would delete keys that must stay, and without those of a real successor, erased keys return.
  */
 static int check_choice(struct survey *s) {
-  char ids[4 * (ID_DIGITS + 1)] = "";
+  char ids[4 * (ID_DIGITS + 1)] = "", id[ID_DIGITS + 1];
   size_t n = 0, named = 0;
+  bool has_more = false;
   EACH_OTHER(c, s) {
     named += c->is_successor && is_named(s, c);
-    if (!c->needs_choice || n == sizeof ids) continue;
-    if (n) ids[n - 1] = ',';
-    hash128_hex(&c->archived.id, ids + n);
-    n += ID_DIGITS + 1;
+    if (!c->needs_choice || s->opt->successors) continue;
+    hash128_hex(&c->archived.id, id);
+    has_more = n + ID_DIGITS + 2 > sizeof ids; /* an error message has little room */
+    if (has_more)
+      say(s, "cluster %s may also be a replacement of this shard or a copy for tests", id);
+    else
+      n += (size_t)snprintf(ids + n, sizeof ids - n, "%s%s", n ? "," : "", id);
   }
   if (s->opt->successors && named < (strlen(s->opt->successors) + 1) / (ID_DIGITS + 1))
-    return dw_fail(
-        DW_CONFLICT,
-        "--successors names a cluster that has not recorded the removal or replacement of this shard in this "
-        "archive, or whose records cannot be read. Run the command without that option to see the candidates");
-  if (s->opt->successors || !n) return DW_OK;
+    return dw_fail(DW_CONFLICT,
+                   "--successors names a cluster twice, or one that has not recorded the removal or replacement of "
+                   "this shard in this archive, or one whose records cannot be read. Run the command without that "
+                   "option to see the candidates");
+  if (!n) return DW_OK;
   return dw_fail(DW_CONFLICT,
                  "these clusters have erased keys, and the archive does not show whether they have replaced this shard "
-                 "or are copies for tests: %s. Run the command again with --successors and the ids of the real "
+                 "or are copies for tests: %s%s. Run the command again with --successors and the ids of the real "
                  "replacements, which erases those keys here too. If all are copies, give --successors none, which "
                  "keeps the keys",
-                 ids);
+                 ids, has_more ? ", and those above" : "");
 }
 
 /* ---- the erasures of one cluster ------------------------------------------------------------------- */
@@ -221,9 +226,14 @@ static bool has_returned(const struct survey *s, const struct shard_departure *d
                                   hash128_eq(&own->history.cluster_id, &s->opt->cluster));
 }
 
+/* Returns false if a shard has inherited the record, or if its restore has applied it. */
+static bool is_own(const struct erasure *r) {
+  return !erasure_id_is_special(&r->id) && r->requested_ms == r->recorded_ms;
+}
+
 /* A cluster whose time is frozen gives that time to its own erasures too. */
 static bool follows(const struct erasure *r, const struct shard_departure *d) {
-  return r->requested_ms >= (part_of(r).is_own ? d->commit_ms : greatest(d->wall_ms, d->commit_ms));
+  return r->requested_ms >= (is_own(r) ? d->commit_ms : greatest(d->wall_ms, d->commit_ms));
 }
 
 static bool has_record(const struct cluster *c, const struct erasure *r) {
@@ -241,6 +251,7 @@ static int add_part(struct buf *parts, const struct erasure *r, bool is_covered)
 static int report_missed(const struct survey *s, const struct cluster *c, struct buf *parts, struct buf *unapplied) {
   const struct erasure_set *records = &s->all->archived.records;
   struct buf own = {0};
+  if (!parts->len) return DW_OK;
   int rc = buf_append(&own, s->settled.data, s->settled.len);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(records); i++) {
     const struct erasure *r = erasure_set_at(records, i);
@@ -264,48 +275,57 @@ static int choose(struct survey *s, struct erasure r, struct buf *parts) {
   const int rc = add_part(parts, &r, true);
   r.id = inherited_original_id(&r);
   r.recorded_lsn = UINT64_MAX; /* it follows all restored commits */
-  r.recorded_ms = UINT64_MAX;  /* and is not the restored cluster's own part */
   return rc ? rc : erasure_set_add(&s->chosen, &r);
 }
 
 /* One shard may have repeated an erasure that a departed one has made only once. */
 static int settle(struct survey *s, const struct buf *parts) {
   int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < parts_count(parts); i++) {
-    struct part_record p = *parts_at(parts, i);
-    p.is_own = false;
-    if (part_is_tagged(&p)) rc = buf_append(&s->settled, &p, sizeof p);
-  }
+  for (size_t i = 0; rc == DW_OK && i < parts_count(parts); i++)
+    if (part_is_tagged(parts_at(parts, i)))
+      rc = buf_append(&s->settled, parts_at(parts, i), sizeof(struct part_record));
   parts_drop_duplicates(&s->settled);
   return rc;
 }
 
-static int sort_erasures(struct survey *s, struct cluster *c, struct buf *unapplied) {
+/* Without a tag, a part that another cluster has made could only be compared by that cluster's clock. */
+static bool is_comparable(const struct erasure *r) {
+  const struct part_record p = part_of(r);
+  return erasure_is_part(r) && (is_own(r) || part_is_tagged(&p));
+}
+
+/* A successor can make up for a missed part long after the restored cluster has had that erasure. */
+static bool is_new_part(const struct survey *s, const struct erasure *r) {
+  const struct part_record p = part_of(r);
+  return erasure_is_part(r) && !parts_have_tag(&s->own_tags, &p);
+}
+
+static int choose_or_report(struct survey *s, struct cluster *c, struct buf *unapplied) {
   const bool is_back = c->is_successor && has_returned(s, &c->departure);
   const bool has_all_parts = c->is_member && has_purged_since(s);
   /* Only the clocks show that an erasure follows the data of a cluster that has returned, so this leaves a margin. */
   const uint64_t first_ms = !is_back ? 0 : has_all_parts ? s->point_ms : s->all->end_ms + SAME_EVENT_MS;
   const bool is_empty = c->is_member && shard_map_slots(s->map, SLOT_FOREIGN, NULL) == SLOT_COUNT;
-  struct buf parts = {0}, doubted = {0};
+  struct buf parts = {0}, if_successor = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&c->archived.records); i++) {
     const struct erasure *r = erasure_set_at(&c->archived.records, i);
-    if (!erasure_is_part(r) || has_record(s->all, r)) continue;
-    const bool is_later = c->is_successor && follows(r, &c->departure);
+    if (has_record(s->all, r)) continue;
+    const bool is_later = c->is_successor && is_new_part(s, r) && follows(r, &c->departure);
     if (is_later && r->requested_ms >= first_ms)
-      rc = c->is_doubtful ? add_part(&doubted, r, false) : choose(s, *r, &parts);
+      rc = c->is_doubtful ? add_part(&if_successor, r, false) : choose(s, *r, &parts);
     else if (is_later) /* a shard that has removed itself can return only without keys */
       rc = add_part(&parts, r, !c->is_doubtful && !c->departure.incarnation && r->requested_ms < s->point_ms);
-    else if (c->is_member ? part_of(r).is_own : !erasure_id_is_special(&r->id))
+    else if (c->is_member ? is_comparable(r) : !erasure_id_is_special(&r->id))
       rc = add_part(&parts, r, has_all_parts || is_empty);
   }
   const size_t reported = unapplied->len;
-  if (rc == DW_OK) rc = report_missed(s, c, &doubted, unapplied);
+  if (rc == DW_OK) rc = report_missed(s, c, &if_successor, unapplied);
   c->needs_choice = unapplied->len > reported;
   if (rc == DW_OK) rc = report_missed(s, c, &parts, unapplied);
   if (rc == DW_OK && c->is_member && !c->is_doubtful && unapplied->len == reported) rc = settle(s, &parts);
   buf_free(&parts);
-  buf_free(&doubted);
+  buf_free(&if_successor);
   return rc;
 }
 
@@ -322,8 +342,8 @@ static int report_unread(const struct cluster *c, struct buf *unapplied) {
 static int check_cluster(struct survey *s, struct cluster *c, struct buf *unapplied) {
   const bool has_departure = lists_own_departure(s, c);
   if (has_departure && !c->is_successor) return DW_OK; /* the restored data has never been that deployment's */
-  const int rc = sort_erasures(s, c, unapplied);
-  return rc || has_departure ? rc : report_unread(c, unapplied);
+  const int rc = choose_or_report(s, c, unapplied);
+  return rc || has_departure || c->is_known ? rc : report_unread(c, unapplied);
 }
 
 /* Several clusters can have one erasure, or copies of it, whose ids share the first half. */
@@ -371,8 +391,8 @@ static void say_what_may_lack(struct survey *s) {
   const struct rfc3339_text end = rfc3339_format(end_ms * NS_PER_MS);
   if (is_current)
     say(s,
-        "the other shards last archived here at %s. If they have erased keys since, and now use another "
-        "archive, " BRING_ERASURES,
+        "the archive has the other shards' erasures up to %s. If those shards have moved to another archive "
+        "since, " BRING_ERASURES,
         end.text, s->bucket->url);
   else
     say(s,
@@ -382,6 +402,15 @@ static void say_what_may_lack(struct survey *s) {
 }
 
 /* ---- all clusters ---------------------------------------------------------------------------------- */
+
+static int find_own_tags(struct survey *s) {
+  const struct erasure_set *own = &s->all->archived.records;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(own); i++)
+    if (!erasure_id_is_special(&erasure_set_at(own, i)->id)) rc = add_part(&s->own_tags, erasure_set_at(own, i), true);
+  parts_drop_duplicates(&s->own_tags);
+  return rc;
+}
 
 static int check_clusters(struct survey *s, struct buf *unapplied) {
   int rc = DW_OK;
@@ -396,6 +425,7 @@ static int check_shard(struct survey *s, dw_engine *shard, struct restore_dir_en
   EACH_CLUSTER(c, s) rc = rc ? rc : read_cluster(s, c);
   EACH_OTHER(c, s) c->is_doubtful = may_be_copy(s, c) && !is_named(s, c);
   const size_t reported = end->unapplied.len;
+  if (rc == DW_OK) rc = find_own_tags(s);
   if (rc == DW_OK) rc = check_clusters(s, &end->unapplied);
   if (rc == DW_OK &&
       end->unapplied.len > reported) { /* a later cluster may have settled what an earlier one reported */
@@ -427,6 +457,7 @@ int restore_others_check(struct env *env, struct bucket *bucket, const struct re
   EACH_CLUSTER(c, s) archived_cluster_free(&c->archived);
   buf_free(&s->chosen.bytes);
   buf_free(&s->settled);
+  buf_free(&s->own_tags);
   free(s->map);
   free(s);
   return rc || !listed ? rc : dw_fail_again(listed, &why);

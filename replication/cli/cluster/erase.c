@@ -142,7 +142,7 @@ static void print_backups(const cJSON *r) {
 }
 
 static struct {
-  const char *prefix, *keep;
+  const char *prefix, *keep, *part;
   bool json, wait;
 } flag;
 
@@ -312,7 +312,7 @@ static int erase_on_shard(const struct deployed_shard *s, struct rounds *r, bool
   cJSON *started;
   const char *tag = r->tag[0] ? r->tag : NULL;
   int rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD", tag), &started, in_doubt);
-  if (rc == DW_INVALID && tag && !in_doubt[0]) {
+  if (rc == DW_INVALID && tag && !in_doubt[0] && dw_error_reason() == REASON_NONE) {
     r->tag[0] = 0;
     rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD"), &started, NULL);
   }
@@ -324,13 +324,14 @@ static int erase_on_shard(const struct deployed_shard *s, struct rounds *r, bool
   return rc ? dw_fail_prefix(rc, "shard %s", s->entry.name) : DW_OK;
 }
 
-/* An untagged part matches only untagged ones, so after a refusal of the tag, the earlier shards get such a part too.
+/* An untagged part matches only untagged ones, so after a refusal, the shards that have had the tag get one too.
  */
 static int erase_on_next(const struct deployment *d, size_t next, struct rounds *r, bool is_reported) {
   const bool had_tag = r->tag[0] != 0;
   int rc = erase_on_shard(&d->shards[next], r, is_reported);
-  for (size_t i = 0; rc == DW_OK && had_tag && !r->tag[0] && i < next; i++)
-    rc = erase_on_shard(&d->shards[i], r, false);
+  for (size_t i = 0; rc == DW_OK && had_tag && !r->tag[0] && i < d->count; i++)
+    if (i != next && erasure_parts_find(&r->parts, d->shards[i].entry.name))
+      rc = erase_on_shard(&d->shards[i], r, false);
   return rc;
 }
 
@@ -421,14 +422,34 @@ static int erase_cluster(const struct cli_call *c, const char *name) {
   return code;
 }
 
+/* No move can take keys from an unconfirmed cluster, so one round is enough. */
+static int erase_missed_part(const struct cli_call *c, struct deployment *d, const char *name) {
+  const struct deployed_shard *s = d ? &d->shards[d->named] : NULL;
+  struct rounds r = {.name = name};
+  if (s && !s->map) return cli_fail("erase", EXIT_RUNTIME, "%s", s->error.text);
+  if (!s || (s->is_confirmed && !deployment_rival(d, s)))
+    return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: --part is only for a shard that is not confirmed yet");
+  snprintf(r.tag, sizeof r.tag, "%s", flag.part + strlen(flag.part) - 2 * PART_TAG_BYTES);
+  const int rc = erase_on_shard(s, &r, true);
+  if (rc) return cli_result(c, rc);
+  warn_if_unexpected(name, flag.prefix != NULL, false);
+  const char *id = r.parts.at[0].id;
+  return flag.wait && await_completion(s->primary, id) ? cli_result(c, DW_IO) : report(c, s->primary, id);
+}
+
 static int erase(struct cli_call *c) {
   struct deployment *d;
   if (!check_policy("erase")) return EXIT_CONFIG;
   if ((c->count == 2) == (flag.prefix != NULL)) return cli_fail("erase", EXIT_CONFIG, "give either a key or --prefix");
   const char *name = flag.prefix ? flag.prefix : c->word[1];
   if (!*name) return cli_fail("erase", EXIT_CONFIG, "nothing was erased: the key or prefix must not be empty");
-  look_for_shards(c->word[0], &d);
-  const int code = d ? erase_deployment(c, &d, name) : erase_cluster(c, name);
+  if (flag.part && (strlen(flag.part) != DW_ERASURE_ID_BYTES - 1 || flag.part[strspn(flag.part, "0123456789abcdef")]))
+    return cli_fail("erase", EXIT_CONFIG, "--part: expected an id that dabbawal shard confirm has listed");
+  if (flag.part && deployment_look(c->word[0], &d)) return cli_fail("erase", EXIT_RUNTIME, "%s", dw_last_error());
+  if (!flag.part) look_for_shards(c->word[0], &d);
+  const int code = flag.part ? erase_missed_part(c, d, name)
+                   : d       ? erase_deployment(c, &d, name)
+                             : erase_cluster(c, name);
   deployment_free(d);
   return code;
 }
@@ -469,6 +490,7 @@ cli_table cli_erase = {
    "cluster and of linked clusters then remove them from their stores and logs. This cannot be undone, not even by a "
    "restore. NODE is any node; the command finds the primary. On a shard, it erases on all shards, and prints an id that lists their parts. See docs/operations/security/erasure.md.",
    FLAGS(OPTION("--prefix", "PREFIX", flag.prefix, "erase all keys that begin with this; it is not a pattern"),
+         OPTION("--part", "ID", flag.part, "erase only on this unconfirmed shard, which has missed the erasure ID"),
          SWITCH("--wait", flag.wait, "wait until the erasure is complete"),
          OPTION("--keep", "POLICY", flag.keep, "your retention policy, to show until when backups hold the keys"),
          SWITCH("--json", flag.json, "print the erasure as JSON"))},

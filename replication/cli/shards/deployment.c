@@ -30,10 +30,11 @@ static int judge_node(struct search *s, const char *address, dw_bytes info, char
   case NODE_IN_OTHER_CLUSTER:
     if (!node_info_value(info, "dw_shard_changes").data)
       return dw_fail(DW_INVALID, "%s belongs to another cluster, which is not a shard", address);
-    return dw_fail(DW_INVALID, 
-                   "%s belongs to another cluster; if it was restored, run dabbawal shard confirm %s, followed by a node "
-                   "of each other restored shard",
-                   address, address);
+    return dw_fail(
+        DW_INVALID,
+        "%s belongs to another cluster; if it was restored, run dabbawal shard confirm %s, followed by a node "
+        "of each other restored shard",
+        address, address);
   case NODE_IS_REPLACED: return dw_fail(DW_READ_ONLY, "%s is a primary that has been replaced", address);
   case NODE_IS_FOLLOWER: break;
   }

@@ -178,7 +178,8 @@ static int check_target(struct moves *m, size_t shard, bool reports, bool *is_do
   *is_done &= !missing;
   if (missing && reports) {
     cJSON *status = shard_read_status(s);
-    report(m, shard, "%s: %u slots to go; %s", s->entry.name, missing, shard_describe_move(status).text);
+    report(m, shard, "%s: %u slot%s to go; %s", s->entry.name, missing, missing == 1 ? "" : "s",
+           shard_describe_move(status).text);
     cJSON_Delete(status);
   }
   return EXIT_OK;

@@ -354,6 +354,7 @@ int shard_claim(struct cli_call *c, struct deployment **deployment) {
   if ((code = cancel_stale_moves(c, d, &slots))) return code;
   print_claim(to, &slots);
   if (shard_flag.dry_run) return shard_end_dry_run();
+  shard_pass_on_erasures(c, d, to);
   char *list = slots_format(&slots);
   code = list ? send_claim(c, d, to, list) : cli_result(c, DW_NO_MEMORY);
   free(list);

@@ -78,7 +78,7 @@ static int find_purge(struct check *k) {
   const cJSON *one;
   dw_lsn newest = last_use(k->map);
   cJSON_Delete(k->erasures);
-  if (shard_list_erasures(k->primary, false, &k->erasures)) return fail(k, "Run this command again");
+  if (shard_list_erasures(k->primary, "DW.ERASE LIST", &k->erasures)) return fail(k, "Run this command again");
   cJSON_ArrayForEach(one, k->erasures) {
     const dw_lsn lsn = strtoull(field_id(one, "lsn"), NULL, 10);
     if (erasure_id_text_ends(field_text(one, "id"), PURGE_ID_SUFFIX) && lsn > newest) k->purge = one, newest = lsn;

@@ -190,8 +190,8 @@ unsigned slots_without_owner(const struct deployment *d, struct slot_set *out) {
   return slot_set_count(out);
 }
 
-int shard_list_erasures(const char *node, bool as_parts, cJSON **list) {
-  const int rc = cli_request_json(node, LIST_MS, as_parts ? "DW.ERASE LIST PARTS" : "DW.ERASE LIST", list);
+int shard_list_erasures(const char *node, const char *request, cJSON **list) {
+  const int rc = cli_request_json(node, LIST_MS, request, list);
   if (rc || cJSON_IsArray(*list)) return rc;
   cJSON_Delete(*list);
   *list = NULL;

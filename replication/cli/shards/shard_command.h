@@ -68,8 +68,9 @@ struct progress_text {
 /* Describes the move in a reply to DW.SHARD STATUS, which may be NULL. */
 struct progress_text shard_describe_move(const cJSON *status);
 cJSON *shard_read_status(const struct deployed_shard *); /* the caller deletes it. NULL: no answer */
-/* Gets the JSON array of DW.ERASE LIST, which the caller deletes. After an error, *list is NULL. */
-int shard_list_erasures(const char *node, bool as_parts, cJSON **list);
+/* Gets the JSON array of DW.ERASE LIST or a similar request, which the caller deletes. After an error, *list is NULL.
+ */
+int shard_list_erasures(const char *node, const char *request, cJSON **list);
 
 /* ---- waiting.c --------------------------------------------------------------------------------------- */
 
@@ -82,6 +83,8 @@ int shard_check_one_serves(const struct cli_call *, const struct deployment *);
 /* Fails if another shard has an erasure that this reachable, unconfirmed one lacks. With --ignore-erasures, it warns.
  */
 int shard_check_erasures(const struct cli_call *, const struct deployment *, const struct deployed_shard *);
+/* Gives a shard the other shards' records of erasures, which a move would bring. After an error, it only warns. */
+void shard_pass_on_erasures(const struct cli_call *, const struct deployment *, const struct deployed_shard *to);
 
 /* ---- removed_files.c --------------------------------------------------------------------------------- */
 

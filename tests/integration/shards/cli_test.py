@@ -10,12 +10,11 @@ import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-import clock
-from nodes import Node, dabbawal, patiently, tool
+from nodes import Node, dabbawal, tool
 from processes import HOST, PATIENCE_S, await_, eventually
 from scenes import has_lua, play, says
 from shard_cli import HIGH, LOW, restore, shard
-from shard_cluster import PASSWORD, Shard, Shards
+from shard_cluster import PASSWORD, Shards
 
 
 def status(seed, **options):

@@ -1,12 +1,15 @@
 """Tests that `dabbawal shard confirm` finds missed erasures.   usage: missed_erasures_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan
 
+import datetime
 import json
+import pathlib
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from nodes import dabbawal, patiently
+from nodes import Node, dabbawal, patiently, tool
+from processes import await_, eventually
 from scenes import play, says
 from shard_cli import HIGH, LOW, restore, shard
 from shard_cluster import Shards
@@ -148,7 +151,108 @@ def a_copy_does_not_count_twice(processes):
     says(shard("confirm", stale, code=1), "has missed 1 erasure,")
 
 
+def the_refusal_lists_the_erasures_of_all_shards_once(processes):
+    shards, a, b = two_shards(processes)
+    (c,) = shards.start("c")
+    stale = restore_latest(shards, b, "stale")
+    b.primary.kill()
+    tags = [f"{number:012x}" for number in range(13)]
+    for one, own_tags in (a, tags[:-1]), (c, tags[-2:]):
+        for tag in own_tags:
+            one.call("DW.ERASE", "KEY", tag, "SHARD", tag)
+    says(shard("confirm", stale, code=1), "has missed 13 erasures", *(f"{tag}, of a key" for tag in tags))
+
+
+@clock.controlled()
+def a_missed_part_is_erased_on_its_shard_only(processes):
+    shards, a, b = two_shards(processes)
+    b.call("SET", f"u:{HIGH}", "old", "EX", 3600)
+    b.primary.await_archived()
+    stale = Node(processes, "stale")
+    dabbawal("restore", shards.archive_url("b"), stale.dir)  # its time is frozen
+    stale.start("--archive", shards.archive_url("b"), "--archive-interval", "100ms")
+    missed = json.loads(tool("erase", a.addresses, "--prefix", "u:", "--wait", "--json").stdout)["shards"][0]["id"]
+    a.call("SET", f"u:{LOW}", "new")
+    b.call("SET", f"u:{HIGH}", "new")
+    original = "--cluster", b.primary.status()["cluster_id"], "--to-lsn", b.primary.await_archived()
+    b.primary.kill()
+    says(shard("confirm", stale.address, code=1), missed, f"dabbawal erase {stale.address} KEY --part ID")
+    says(dabbawal("erase", a.addresses, "k", "--part", missed, code=1), "not confirmed yet")
+    says(dabbawal("erase", stale.address, "k", "--part", "12", code=2), "expected an id")
+    clock.skip(120)
+    dabbawal("erase", stale.address, "--prefix", "u:", "--part", missed, "--wait")
+    shard("confirm", stale.address)
+    assert (a.call("GET", f"u:{LOW}"), stale.call("GET", f"u:{HIGH}")) == ("new", None)
+
+    await_("the departure", lambda: list(pathlib.Path("archive-b", stale.status()["cluster_id"], "erasures").glob("*" + b"removed.".hex())))
+    again = Node(processes, "again")
+    dabbawal("restore", shards.archive_url("b"), again.dir, *original, "--successors", stale.status()["cluster_id"])
+    shard("leave", again.start().address, "--force")
+    assert again.call("GET", f"u:{HIGH}") == "new"
+
+
+def a_shard_that_claims_its_slots_has_missed_nothing(processes):
+    shards, a, b = two_shards(processes)
+    dabbawal("erase", a.addresses, "--prefix", "u:", "--wait")
+    b.primary.kill()
+    eventually("the removal", lambda: tool("shard", "remove", a.addresses, "b", "--force"), lambda done: done.returncode == 0)
+    c = shards.cluster("c")
+    dabbawal("erase", c.addresses, "before it is added")
+    shard("add", a, "c", c)
+    assert "warning" not in shard("claim", a, "c")
+    for bad in "x", b"\1\1k\1v":
+        says(c.ask("DW.SHARD", "INHERIT", bad), "not a shard's records")
+    for one in a, c:
+        new = restore_latest(shards, one, f"new-{one.name}")
+        shard("confirm", new, "--replace-running", "--dry-run")
+
+
+def all_shards_were_restored_before_an_erasure(processes):
+    shards, a, b = two_shards(processes)
+    new = [restore_latest(shards, one, f"new-{one.name}") for one in (a, b)]
+    dabbawal("erase", a.addresses, LOW, "--wait")
+    for old, one in zip((a, b), new, strict=True):
+        old.primary.kill()
+        one.primary.restart("--archive", shards.archive_url(one.name))
+    says(shard("confirm", *new, code=1), "has missed 1 erasure,", "in the archive of the original")
+
+
+def kept_keys_count_although_the_slots_have_moved(processes):
+    shards, a, b = two_shards(processes)
+    b.call("SET", HIGH, "secret")
+    a.primary.stop()
+    pathlib.Path("archive-a").rename("unmounted")
+    pathlib.Path("archive-a").write_text("the source keeps the keys, because the target cannot archive them")
+    a.primary.start()
+    shards.move("8192-16383", a)
+    stale = restore_latest(shards, b, "stale")
+    assert stale.status()["retained_slots"]
+    dabbawal("erase", a.addresses, HIGH)
+    b.primary.kill()
+    says(shard("confirm", stale, code=1), "has missed 1 erasure,")
+
+
+def a_restore_says_that_a_frozen_time_selects_too_much(processes):
+    shards = Shards(processes, archive=True)
+    (a,) = shards.start("a")
+    a.call("SET", "k", "v", "EX", 3600)
+    a.primary.await_archived()
+    a.primary.kill()
+    frozen, url = Node(processes, "frozen"), shards.archive_url("frozen")
+    dabbawal("restore", shards.archive_url("a"), frozen.dir)
+    shard("confirm", frozen.start("--archive", url, "--archive-interval", "100ms").address, "--alone")
+    frozen.call("SET", "k", "good")
+    target = datetime.datetime.now(datetime.UTC).isoformat()
+    frozen.call("SET", "k", "mistake")
+    dabbawal("go-on", frozen.address)
+    frozen.await_archived()
+    says(dabbawal("restore", url, "--dry-run", "--to-time", target), "warning: LSN", "give --to-lsn instead")
+    assert "warning" not in dabbawal("restore", url, "--dry-run", "--to-time", datetime.datetime.now(datetime.UTC).isoformat())
+
+
 play(a_missed_erasure_prevents_a_confirmation, another_part_does_not_hide_a_missed_erasure, restored_shards_compare_their_erasures,
      a_forced_promotion_has_missed_an_old_erasure, an_erasure_that_a_restore_applies_hides_no_earlier_one,
      a_repeated_erasure_ends_the_refusal_at_once, an_unconfirmed_shard_counts_while_another_serves,
-     an_erasure_outlasts_the_shard_that_has_made_it, a_copy_does_not_count_twice)
+     an_erasure_outlasts_the_shard_that_has_made_it, a_copy_does_not_count_twice, the_refusal_lists_the_erasures_of_all_shards_once,
+     a_missed_part_is_erased_on_its_shard_only, a_shard_that_claims_its_slots_has_missed_nothing, all_shards_were_restored_before_an_erasure,
+     kept_keys_count_although_the_slots_have_moved, a_restore_says_that_a_frozen_time_selects_too_much)

@@ -162,7 +162,6 @@ def an_erasure_reaches_former_owners_and_their_archives(processes):
         says(shard.ask("DW.ERASE", "PREFIX", prefix), "one shard cannot erase them")
     for words in ["ALL"], ["SHARD", "abc"], ["SHARD", "x" * 12], ["SHARD", "0" * 12, "more"]:
         says(b.ask("DW.ERASE", "PREFIX", prefix, *words), "usage")
-    says(b.ask("DW.ERASE", "LIST", "ALL"), "usage")
     assert b.call("EXISTS", f"{prefix}hash") and not erasures(b.primary)
     report = erase(a, "--prefix", prefix)
     assert [(part["shard"], part["keys"]) for part in report["shards"]] == [("a", 0), ("b", 7)], report

@@ -201,6 +201,32 @@ def a_copy_for_tests_erases_nothing_in_its_original(processes):
     assert shards.restored(original, old, successors=copy.id) == [None, "old", "old"]
 
 
+def the_question_names_every_candidate(processes):
+    shards = Deployment(processes)
+    original = shards.cluster("a")
+    dabbawal("shard", "init", original.addresses, "a")
+    old = fill(original, "old")
+    original.primary.kill()
+    copies = [shards.confirmed_copy(original, old, "--alone") for _ in range(5)]
+    for copy in copies:
+        shards.erase(copy, "erased")
+    says(shards.restore(original, old, "undecided", code=2), "and those above", *(copy.id for copy in copies))
+
+
+def a_restored_shard_reports_what_its_restore_has_applied(processes):
+    shards = Deployment(processes)
+    a, b = shards.pair()
+    points = a.primary.await_archived(), fill(b, "old")
+    a.call("DW.ERASE", "KEY", "erased", "SHARD", "0123456789ab")
+    await_("the record", lambda: list(pathlib.Path("shared", a.id, "erasures").glob("*0123456789ab")))
+    a.primary.kill()
+    new_a = shards.confirmed_copy(a, points[0])
+    dabbawal("backup", shards.url, "--from", new_a.addresses, "--one-shard")
+    new_a.primary.await_archived()
+    shutil.rmtree(f"shared/{a.id}")
+    shards.restored(b, points[1], f"1 erasure of cluster {new_a.id}")
+
+
 def one_successor_stands_for_a_restore_of_all_shards(processes):
     shards = Deployment(processes)
     a, b = shards.pair()
@@ -314,7 +340,7 @@ def shards_can_leave_an_archive_without_a_trace(processes):
     a.primary.await_archived()
     a.primary.kill()
     shards.restored(b, last)
-    says(shards.said, "the other shards last archived here at 20", MAY_LACK)
+    says(shards.said, "the other shards' erasures up to 20", MAY_LACK)
     clock.skip(660)
     shards.restored(b, last, "erasures after 20")
 
@@ -322,5 +348,6 @@ def shards_can_leave_an_archive_without_a_trace(processes):
 play(erasures_outlast_their_shards_and_names, a_cluster_keeps_the_keys_that_were_never_the_deployments, a_lost_shard_with_a_fast_clock_is_covered,
      erasures_reach_the_clusters_that_restores_have_replaced, a_copy_for_tests_erases_nothing_in_its_original,
      one_successor_stands_for_a_restore_of_all_shards, a_restore_to_before_the_first_shard_says_what_it_may_lack,
-     shards_can_leave_an_archive_without_a_trace, a_shard_without_slots_has_missed_nothing,
+     shards_can_leave_an_archive_without_a_trace, a_shard_without_slots_has_missed_nothing, the_question_names_every_candidate,
+     a_restored_shard_reports_what_its_restore_has_applied,
      a_name_is_reused_unnoticed_and_a_copy_is_backed_up, the_parts_that_a_shard_lacks_are_reported, an_archive_of_its_own_says_what_it_may_lack)

@@ -8,7 +8,6 @@
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/interface/parts.h"
-#include "replication/server/audit/audit_line.h"
 #include "engine/format/features.h"
 #include "engine/log_readers/log_readers.h"
 #include "engine/residency/residency_rules.h"
@@ -16,6 +15,7 @@
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/removed_shards.h"
+#include "replication/server/audit/audit_line.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/status/erasure_status.h"
 #include "replication/util/json.h"
@@ -239,41 +239,7 @@ static int add_details(dw_engine *e, const dw_erasure *r, uint64_t kept, const c
   return added ? erasure_add_unpurged_nodes(e, r, o) : dw_fail_nomem(sizeof *o);
 }
 
-static bool add_part(cJSON *list, struct part_record p) {
-  char id[DW_ERASURE_ID_BYTES];
-  cJSON *o = json_append_object(list);
-  hash128_hex(&p.id, id);
-  return json_text(o, "id", id) && json_bool(o, "prefix", p.prefix_len != 0) &&
-         json_u64(o, "requested_ms", p.requested_ms) && json_id(o, "lsn", p.lsn) && json_id(o, "name", p.name) &&
-         json_id(o, "maker", p.maker) && json_bool(o, "own", p.is_own);
-}
-
-static int list_parts(struct admin_call *call) {
-  struct erasure_set set = {0};
-  struct buf parts = {0};
-  cJSON *out = cJSON_CreateArray();
-  int rc = out ? erasures_changed(call->e, NULL, &(dw_lsn){0}, &set) : dw_fail_nomem(sizeof *out);
-  if (rc == DW_OK) rc = erasures_inherited(call->e, &set);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
-    const struct erasure *r = erasure_set_at(&set, i);
-    const struct part_record p = part_of(r);
-    if (erasure_is_part(r) && !r->remote) rc = buf_append(&parts, &p, sizeof p);
-  }
-  buf_free(&set.bytes);
-  parts_drop_duplicates(&parts);
-  for (size_t i = 0; rc == DW_OK && i < parts_count(&parts); i++)
-    if (!add_part(out, *parts_at(&parts, i))) rc = dw_fail_nomem(sizeof *out);
-  buf_free(&parts);
-  return admin_reply_json(call, out, rc);
-}
-
-static int parse_list(struct admin_call *call) {
-  if (call->cmd.argc == 2 || (call->cmd.argc == 3 && cmd_is(&call->cmd, 2, "PARTS"))) return DW_OK;
-  return dw_fail(DW_INVALID, "usage: DW.ERASE LIST [PARTS]");
-}
-
 static int list(struct admin_call *call) {
-  if (call->cmd.argc > 2) return list_parts(call);
   size_t count = 0;
   char shard[SHARD_NAME_BYTES];
   struct buf kept = {0};
@@ -292,7 +258,7 @@ static int list(struct admin_call *call) {
   buf_free(&kept);
   return admin_reply_json(call, out, rc);
 }
-ADMIN_COMMAND(list_command) = {.parse = parse_list, .run = list, .operators = true, .reply_error = reply_change};
+ADMIN_COMMAND(list_command) = {.run = list, .operators = true, .reply_error = reply_change};
 
 static int parse_policy(struct admin_call *call) {
   const struct cmd *cmd = &call->cmd;
@@ -381,7 +347,7 @@ ADMIN_COMMAND(erase_command) = {.parse = parse_scope,
 static const struct subcommand subs[] = {
     {"key", -3, ADMIN_CHANGE, erase_command, "<key> [SHARD [<tag>]]", "Erases the key in all databases, and returns the new erasure as JSON. One of several shards needs SHARD, and then erases only its own copies. The tag is 12 random hex digits. Give all shards the same one, so that a restore can tell whether a shard has missed the erasure.", 0},
     {"prefix", -3, ADMIN_CHANGE, erase_command, "<prefix> [SHARD [<tag>]]", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
-    {"list", -2, PERM_MONITOR, list_command, "[PARTS]", "Returns up to 10,000 erasures as JSON, the open ones first. With PARTS, it returns what `dabbawal shard confirm` compares: a short form of all erasures, including those of other shards that moves have brought here.", 0},
+    {"list", 2, PERM_MONITOR, list_command, "", "Returns up to 10,000 erasures as JSON, the open ones first.", 0},
     {"status", -3, PERM_MONITOR, status_command, "<id> [KEEP <policy>]", "Returns one erasure as JSON, with the backups that may still hold its keys, and until when this retention policy keeps them.", 0},
 };
 

@@ -8,6 +8,7 @@
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/shards/erasure_records.h"
 #include "replication/server/status/shard_status.h"
 #include "replication/shards/peers.h"
 #include "replication/util/address.h"
@@ -77,6 +78,19 @@ static int serve(struct admin_call *call) {
   return DW_OK;
 }
 ADMIN_COMMAND(serve_command) = {.run = serve, .operators = true, .event = "setting"};
+
+/* ---- the records of erasures ----------------------------------------------------------------------- */
+
+ADMIN_COMMAND(parts_command) = {.run = erasure_records_list_parts, .operators = true};
+ADMIN_COMMAND(archived_command) = {.run = erasure_records_list_archived, .operators = true};
+ADMIN_COMMAND(records_command) = {.run = erasure_records_export, .operators = true};
+
+/* The records have secrets, so the audit log gets only the command's name. */
+static void audit_name(struct admin_call *call) {
+  auth_audit_change(call->c, "setting", call->name, call->rc, &call->why);
+}
+ADMIN_COMMAND(inherit_command) = {
+    .run = erasure_records_adopt, .finish = audit_name, .operators = true, .writes = true, .reply_error = reply_change};
 
 /* ---- changes --------------------------------------------------------------------------------------- */
 
@@ -224,6 +238,10 @@ static const struct subcommand subs[] = {
     {"poll", 2, ANY_USER | NEVER_DENIED, poll_command, "", "Returns this node's role and a hash of its map. The nodes of the other shards send it once a second.", 0},
     {"notice", 3, STOPS_SLOTS, notice_command, "<map>", "Gives this node another shard's map. It learns new addresses, and stops serving if its shard was removed by force. The primaries of the other shards send it.", 0},
     {"serve", 2, CHANGES_SLOTS, serve_command, "", "Ends this node's wait for the other shards.", 0},
+    {"parts", 2, PERM_MONITOR, parts_command, "", "Returns a short form of the erasures that this shard has made or inherited, as JSON. `dabbawal shard confirm` compares these.", 0},
+    {"archived", 2, PERM_MONITOR, archived_command, "", "Like PARTS, but returns the ids of the erasures that this restored cluster lacks, and that its original has stored in this node's archive.", 0},
+    {"records", 2, PERM_ADMIN | PERM_READ | EVERY_KEY, records_command, "", "Returns the records of erasures that a move would pass on, in binary form, or nil. Their reader can test whether a key was erased.", 0},
+    {"inherit", 3, CHANGES_SLOTS, inherit_command, "<records>", "Stores another shard's RECORDS, as a move does. It erases nothing. Send it before CLAIM.", 0},
     {"init", -4, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] [USER <user>] [CREDENTIALS <name>]", "Makes this cluster the first shard, with all slots. The addresses are its own Redis ports. USER and CREDENTIALS are as in LOGIN.", 0},
     {"join", -5, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] <map> [USER <user>] [CREDENTIALS <name>]", "Makes this empty cluster a shard without slots, given another shard's map. Pass its new map to LEARN on the other shards.", 0},
     {"login", -2, CHANGES_SLOTS, change_command, "[USER <user>] [CREDENTIALS <name>]", "Sets how this shard logs in to the others. CREDENTIALS names a directory in link-credentials/ of each node's data directory.", 0},

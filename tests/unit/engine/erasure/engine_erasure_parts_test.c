@@ -8,7 +8,7 @@ static struct buf theirs, own;
 
 /* The tag 0 makes an untagged part. */
 static struct part_record *add(struct buf *list, uint8_t tag, dw_lsn lsn, uint64_t ms) {
-  struct part_record p = {.lsn = lsn, .requested_ms = ms, .is_own = true};
+  struct part_record p = {.lsn = lsn, .requested_ms = ms};
   if (tag) part_set_tag(&p.id, (const uint8_t[PART_TAG_BYTES]){tag});
   ck_assert_int_eq(buf_append(list, &p, sizeof p), DW_OK);
   return parts_at(list, parts_count(list) - 1);
@@ -46,28 +46,18 @@ START_TEST(an_untagged_part_matches_one_other_within_a_minute) {
 }
 END_TEST
 
-START_TEST(a_match_covers_only_parts_that_are_earlier_in_the_log_and_in_time) {
-  add(&theirs, 1, 1, 5);           /* of a command that failed long ago */
-  add(&theirs, 2, 2, HOUR_MS - 1); /* of a simultaneous command */
-  add(&theirs, 3, 3, HOUR_MS);
-  add(&theirs, 4, 4, 5); /* made while the time was frozen */
-  add(&own, 3, 1, HOUR_MS);
-  ck_assert_uint_eq(missed(), 1u << 2 | 1u << 4);
-}
-END_TEST
-
-START_TEST(a_part_that_a_restore_has_applied_covers_no_earlier_one) {
+START_TEST(a_match_covers_no_earlier_part) {
   add(&theirs, 1, 1, 5);
   add(&theirs, 2, 2, HOUR_MS);
-  add(&own, 2, 1, HOUR_MS)->is_own = false;
+  add(&own, 2, 1, HOUR_MS);
   ck_assert_uint_eq(missed(), 1u << 1);
 }
 END_TEST
 
 START_TEST(only_the_last_erasure_of_a_name_counts) {
-  add(&theirs, 1, 1, 5)->name = 7; /* the time is frozen */
+  add(&theirs, 1, 1, 9)->name = 7; /* a restore has then set the time back */
   add(&theirs, 2, 2, 5)->name = 7;
-  add(&theirs, 3, 3, 5)->name = 8;
+  add(&theirs, 3, 3, 9)->name = 8;
   add(&theirs, 4, 4, 5)->name = 8;
   add(&theirs, 4, 5, 5)->name = 8; /* a second round */
   add(&own, 2, 1, 5);
@@ -92,8 +82,7 @@ int main(void) {
   TCase *t = tcase_create("all");
   tcase_add_test(t, tags_match_whatever_the_clocks_say);
   tcase_add_test(t, an_untagged_part_matches_one_other_within_a_minute);
-  tcase_add_test(t, a_match_covers_only_parts_that_are_earlier_in_the_log_and_in_time);
-  tcase_add_test(t, a_part_that_a_restore_has_applied_covers_no_earlier_one);
+  tcase_add_test(t, a_match_covers_no_earlier_part);
   tcase_add_test(t, only_the_last_erasure_of_a_name_counts);
   tcase_add_test(t, a_copy_or_a_second_round_does_not_stand_for_another_erasure);
   suite_add_tcase(s, t);
