@@ -1,5 +1,6 @@
 /* Fuzzes the record of an erasure, which comes from links and archives. An accepted record round-trips, and a set finds
  * the erasure that covers a key. */
+#include "engine/erasure/interface/inherited.h"
 #include "engine/erasure/progress.h"
 #include "fuzz/support/fuzz.h"
 #include "replication/archive/log/archive_erasures.h"
@@ -62,6 +63,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   import_page(data, size);
   check_roster(data, size);
   check_parts(data, size);
+  (void)inherited_check_name((struct slice){data, size}, &(struct hash128){{0}}, (struct slice){data, size}, true);
   if (erasure_decode(data, size, &r) != DW_OK) return 0;
   const size_t n = erasure_encode(&r, first);
   CHECK(n <= size && erasure_decode(first, n, &again) == DW_OK);

@@ -16,11 +16,15 @@ int inherited_export(struct slice key, struct slice value, dw_batch *out);
 /* On the target. Returns true if inherited_export could have made this put. Pure. */
 bool inherited_is_valid(struct slice key, struct slice value);
 
-/* These two pass the records on without a move. They block, and any thread may call them. The first appends all that
- * inherited_export would, and has the errors of reading the store. The second is for a primary, and has the errors of a
- * write, and DW_INVALID for any other bytes. It may have stored some of the records after an error. */
+/* These pass the records on without a move, as:  deployment:16 is_encrypted:u8 puts
+ * Any thread may call them. The first two block, and return DW_INVALID if the cluster is not a shard. The first has the
+ * errors of reading the store. The second is for a confirmed primary, and has the errors of a write. It returns
+ * DW_INVALID for other bytes, for another deployment's, and if only the sender is encrypted. */
 int inherited_export_all(dw_engine *, struct buf *out);
 int inherited_adopt_all(dw_engine *, struct slice records);
+/* Returns DW_OK if the erasure with this id has this name, DW_INVALID if it has another, and DW_NOT_FOUND if the
+ * records lack it. Also has the errors of cipher_load. */
+int inherited_check_name(struct slice records, const struct hash128 *id, struct slice name, bool is_prefix);
 
 /* Returns the id of the erasure of which the record is a copy. For any other record, and for a copy that an older
  * release has made, it returns the record's own id. Pure. */

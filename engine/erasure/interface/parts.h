@@ -28,7 +28,10 @@ struct part_record {
   uint32_t maker;      /* stands for the secret, which a cluster keeps until a restore applies other parts */
   uint32_t prefix_len; /* or any other number that is the same for all parts of an erasure */
   bool is_covered;     /* the shard that is being checked has its own part, or needs none */
-  bool is_repeated;    /* parts_match sets it if the list has a later erasure of the same name */
+  /* parts_match sets these. */
+  bool is_repeated; /* the list has a later erasure of the same name */
+  bool
+      is_settled; /* the shard has this part or a later one of the same name, so no other list can count it as missed */
 };
 
 bool part_is_tagged(const struct part_record *);
@@ -47,10 +50,12 @@ static inline size_t parts_count(const struct buf *list) {
 
 /* Of several parts with one tag, keeps only the one with the highest LSN. */
 void parts_drop_duplicates(struct buf *list);
-/* The list must be unchanged since parts_drop_duplicates. Returns false for an untagged part. */
-bool parts_have_tag(const struct buf *list, const struct part_record *);
+/* Returns the part with the same tag, or NULL. The list must be unchanged since parts_drop_duplicates. */
+const struct part_record *parts_find_tag(const struct buf *list, const struct part_record *);
 /* Sets is_covered in `theirs`, whose records come from one other shard. It drops the duplicates there, and reorders
  * both lists. */
 void parts_match(struct buf *theirs, struct buf *own);
+/* After parts_match, appends the tagged parts that are settled. Errors: DW_NO_MEMORY. */
+int parts_add_settled(const struct buf *theirs, struct buf *out);
 
 #endif

@@ -1,14 +1,18 @@
 /* See ../interface/inherited.h. */
 #include "engine/erasure/interface/inherited.h"
 
+#include <stdlib.h>
+
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/key_guard.h"
+#include "engine/encryption/encryption.h"
 #include "engine/erasure/internal.h"
 #include "engine/shard/shard.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define COMMIT_BYTES (1u << 20)
+#define HEADER_BYTES (sizeof(struct hash128) + 1)
 
 /* The erasure of a linked cluster covers only linked keys, which a shard does not have. */
 int inherited_export(struct slice key, struct slice value, dw_batch *out) {
@@ -54,10 +58,35 @@ static int export_one(void *batch, struct slice key, struct slice value) {
   return inherited_export(key, value, batch);
 }
 
+static int make_header(dw_engine *e, uint8_t header[HEADER_BYTES]) {
+  struct shard_map *map = shard_map_create();
+  int rc = map ? shard_map_read(e, map) : DW_NO_MEMORY;
+  if (rc == DW_OK && !map->count) rc = dw_fail(DW_INVALID, "this cluster is not a shard");
+  if (rc == DW_OK) memcpy(header, map->deployment.b, sizeof map->deployment.b);
+  header[HEADER_BYTES - 1] = encryption_log_key(e) != 0;
+  free(map);
+  return rc;
+}
+
+/* Reads the record at *at, and advances it. */
+static int next_record(struct slice records, size_t *at, struct slice *key, struct slice *value) {
+  struct wal_op op;
+  if (records.n >= HEADER_BYTES && body_next_op(records.data, records.n, at, &op) == DW_OK && op.type == OP_PUT &&
+      op.key[0] == NS_ERASURES) {
+    *key = (struct slice){op.key + 1, op.klen - 1};
+    *value = (struct slice){op.val, op.vlen};
+    if (inherited_is_valid(*key, *value)) return DW_OK;
+  }
+  return dw_fail(DW_INVALID, "these are not a shard's records of erasures"), DW_INVALID;
+}
+
 int inherited_export_all(dw_engine *e, struct buf *out) {
   dw_snapshot *snapshot = NULL;
   dw_batch *batch = dw_batch_create();
-  int rc = batch ? dw_snapshot_create(e, NULL, &snapshot) : DW_NO_MEMORY;
+  uint8_t header[HEADER_BYTES];
+  int rc = batch ? make_header(e, header) : DW_NO_MEMORY;
+  if (rc == DW_OK) rc = buf_append(out, header, sizeof header);
+  if (rc == DW_OK) rc = dw_snapshot_create(e, NULL, &snapshot);
   if (rc == DW_OK) rc = erasure_scan(snapshot, NS_ERASURES, (struct slice){(const uint8_t *)"", 0}, export_one, batch);
   if (rc == DW_OK) rc = buf_append(out, batch->body.data, batch->body.len);
   dw_snapshot_destroy(snapshot);
@@ -73,24 +102,44 @@ struct adoption {
 
 static int decide_adoption(void *arg, struct write_view *v, dw_batch *out) {
   struct adoption *a = arg;
-  struct wal_op op;
+  struct slice key, value;
   int rc = DW_OK;
   write_view_skip_guard(v);
-  for (a->end = a->first; rc == DW_OK && a->end < a->records.n && a->end - a->first < COMMIT_BYTES;) {
-    if (body_next_op(a->records.data, a->records.n, &a->end, &op) || op.type != OP_PUT || op.key[0] != NS_ERASURES ||
-        !inherited_is_valid((struct slice){op.key + 1, op.klen - 1}, (struct slice){op.val, op.vlen}))
-      return dw_fail(DW_INVALID, "the argument is not a shard's records of erasures");
-    rc = inherited_adopt(v, out, (struct slice){op.key + 1, op.klen - 1}, (struct slice){op.val, op.vlen});
-  }
+  for (a->end = a->first; rc == DW_OK && a->end < a->records.n && a->end - a->first < COMMIT_BYTES;)
+    if ((rc = next_record(a->records, &a->end, &key, &value)) == DW_OK) rc = inherited_adopt(v, out, key, value);
   return rc;
 }
 
 int inherited_adopt_all(dw_engine *e, struct slice records) {
-  struct adoption a = {.records = records};
-  int rc = shard_in_use(e) && shard_is_confirmed(e) ? DW_OK : dw_fail(DW_INVALID, "this is not a confirmed shard");
+  struct adoption a = {.records = records, .first = HEADER_BYTES};
+  uint8_t own[HEADER_BYTES];
+  int rc = make_header(e, own);
+  if (rc) return rc;
+  if (!shard_is_confirmed(e)) return dw_fail(DW_INVALID, "this shard is not confirmed");
+  if (records.n < HEADER_BYTES || memcmp(records.data, own, HEADER_BYTES - 1) != 0)
+    return dw_fail(DW_INVALID, "these are not the records of a shard of this deployment");
+  if (records.n > HEADER_BYTES && records.data[HEADER_BYTES - 1] && !own[HEADER_BYTES - 1])
+    return dw_fail(DW_INVALID, "the records are from a shard that is encrypted at rest, but this one is not");
   for (; rc == DW_OK && a.first < records.n; a.first = a.end)
     rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_adoption, &a}, NULL);
   return rc;
+}
+
+int inherited_check_name(struct slice records, const struct hash128 *id, struct slice name, bool is_prefix) {
+  struct slice key, value;
+  struct erasure r;
+  for (size_t at = HEADER_BYTES; at < records.n;) {
+    int rc = next_record(records, &at, &key, &value);
+    if (rc || (rc = erasure_decode(value.data, value.n, &r))) return rc;
+    const struct hash128 original = inherited_original_id(&r);
+    if (!hash128_eq(&original, id)) continue;
+    struct erasure given = r;
+    if ((rc = erasure_set_name(&given, name.data, name.n, is_prefix))) return rc;
+    if (given.prefix_len == r.prefix_len && memcmp(given.digest, r.digest, sizeof r.digest) == 0) return DW_OK;
+    return dw_fail(DW_INVALID, "that erasure is of %s %s", is_prefix == (r.prefix_len != 0) ? "another" : "a",
+                   r.prefix_len ? "prefix" : "key");
+  }
+  return dw_fail(DW_NOT_FOUND, "that shard has no erasure with this id");
 }
 
 /* The first half differs for each event, so older releases pass a new kind of event on but do not act on it. */

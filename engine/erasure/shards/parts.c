@@ -94,16 +94,16 @@ void parts_drop_duplicates(struct buf *list) {
   list->len = count * sizeof(struct part_record);
 }
 
-bool parts_have_tag(const struct buf *list, const struct part_record *p) {
-  return list->len && part_is_tagged(p) && bsearch(p, list->data, parts_count(list), sizeof *p, by_kind);
+const struct part_record *parts_find_tag(const struct buf *list, const struct part_record *p) {
+  return list->len && part_is_tagged(p) ? bsearch(p, list->data, parts_count(list), sizeof *p, by_kind) : NULL;
 }
 
 static void mark_repeated(struct buf *list) {
   sort(list, by_name);
-  for (size_t i = 0; i + 1 < parts_count(list); i++) {
+  for (size_t i = 0; i < parts_count(list); i++) {
     struct part_record *p = parts_at(list, i);
-    p->is_repeated =
-        p->name && p->name == p[1].name && p->prefix_len == p[1].prefix_len && compare_positions(p, p + 1) < 0;
+    p->is_repeated = i + 1 < parts_count(list) && p->name && p->name == p[1].name && p->prefix_len == p[1].prefix_len &&
+                     (p->lsn ? compare_positions(p, p + 1) < 0 : p->requested_ms < p[1].requested_ms);
   }
 }
 
@@ -152,7 +152,20 @@ void parts_match(struct buf *theirs, struct buf *own) {
   mark_repeated(theirs);
   mark_repeated(own);
   pair_all(theirs, own);
-  /* A copy has no LSN, so nothing proves that it precedes its repetition. */
-  for (size_t i = 0; i < parts_count(theirs); i++)
-    parts_at(theirs, i)->is_covered |= parts_at(theirs, i)->is_repeated && parts_at(theirs, i)->lsn;
+  sort(theirs, by_name);
+  for (size_t i = parts_count(theirs); i--;) {
+    struct part_record *p = parts_at(theirs, i);
+    p->is_settled = p->is_covered || (p->is_repeated && p[1].is_settled);
+    p->is_covered |= p->is_repeated;
+  }
+}
+
+int parts_add_settled(const struct buf *theirs, struct buf *out) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < parts_count(theirs); i++) {
+    const struct part_record *p = parts_at(theirs, i);
+    if (p->is_settled && part_is_tagged(p)) rc = buf_append(out, p, sizeof *p);
+  }
+  parts_drop_duplicates(out);
+  return rc;
 }

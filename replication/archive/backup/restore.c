@@ -73,8 +73,7 @@ static void print_timelines(const struct run *r) {
         (ull)s->from.lsn + 1, (ull)s->last, (ull)s->epoch, (ull)s->epoch);
 }
 
-/* The clock of a restored cluster can be frozen from its first commit on, and only then do so many commits share a
- * time. */
+/* A frozen period always begins a restored cluster's log, so the first commit has the frozen time. */
 static void say_frozen_time(const struct run *r) {
   const struct catalog_run *first = r->catalog.run_count ? r->catalog.runs : NULL;
   const struct restore_plan *p = &r->plan;
@@ -344,8 +343,8 @@ static void say_unapplied(struct run *r, const struct buf *names) {
   const struct erasure_name *all = (const struct erasure_name *)(const void *)names->data;
   const char *of_other =
       r->report->features & BLOCK_FEATURE_SHARDING
-          ? "This shard may have missed them, unless that cluster is unrelated or a copy for tests. `dabbawal shard "
-            "confirm` checks again, and says how to erase the keys"
+          ? "This shard may have missed them, unless that cluster is unrelated or a copy for tests. If `dabbawal shard "
+            "confirm` lists them, follow its advice. Otherwise erase the keys again"
           : "If that cluster has had the same data, for example through a restore, erase the keys again";
   char cluster[33], id[33];
   for (size_t first = 0, end = 0, count = names->len / sizeof *all; first < count; first = end) {

@@ -42,8 +42,8 @@ struct survey {
   struct hash128 deployment; /* whose data is restored; zero if the cluster had left */
   bool has_own_departure;    /* the restored data has the record of it */
   struct erasure_set chosen;
-  struct buf own_tags; /* the parts that the restored cluster has made or applied */
-  struct buf settled;  /* the tagged parts of the shards with which the restored data agrees completely */
+  struct buf own_tags; /* the parts in the archive of the restored cluster */
+  struct buf settled;  /* see is_settled in struct part_record */
   size_t count;
   struct cluster all[CATALOG_MAX_CLUSTERS + 1]; /* the restored cluster is the first */
 };
@@ -278,26 +278,17 @@ static int choose(struct survey *s, struct erasure r, struct buf *parts) {
   return rc ? rc : erasure_set_add(&s->chosen, &r);
 }
 
-/* One shard may have repeated an erasure that a departed one has made only once. */
-static int settle(struct survey *s, const struct buf *parts) {
-  int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < parts_count(parts); i++)
-    if (part_is_tagged(parts_at(parts, i)))
-      rc = buf_append(&s->settled, parts_at(parts, i), sizeof(struct part_record));
-  parts_drop_duplicates(&s->settled);
-  return rc;
-}
-
 /* Without a tag, a part that another cluster has made could only be compared by that cluster's clock. */
-static bool is_comparable(const struct erasure *r) {
+static bool can_be_matched(const struct erasure *r) {
   const struct part_record p = part_of(r);
   return erasure_is_part(r) && (is_own(r) || part_is_tagged(&p));
 }
 
-/* A successor can make up for a missed part long after the restored cluster has had that erasure. */
-static bool is_new_part(const struct survey *s, const struct erasure *r) {
-  const struct part_record p = part_of(r);
-  return erasure_is_part(r) && !parts_have_tag(&s->own_tags, &p);
+/* `dabbawal erase --part` can make a part long after the restored cluster has had that erasure. If the successor's time
+ * was frozen then, the part even seems to follow the departure. */
+static bool is_late_part(const struct survey *s, const struct cluster *c, const struct erasure *r) {
+  const struct part_record p = part_of(r), *own = parts_find_tag(&s->own_tags, &p);
+  return own && (own->lsn || r->requested_ms == c->departure.commit_ms);
 }
 
 static int choose_or_report(struct survey *s, struct cluster *c, struct buf *unapplied) {
@@ -311,19 +302,19 @@ static int choose_or_report(struct survey *s, struct cluster *c, struct buf *una
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&c->archived.records); i++) {
     const struct erasure *r = erasure_set_at(&c->archived.records, i);
     if (has_record(s->all, r)) continue;
-    const bool is_later = c->is_successor && is_new_part(s, r) && follows(r, &c->departure);
+    const bool is_later = c->is_successor && erasure_is_part(r) && follows(r, &c->departure) && !is_late_part(s, c, r);
     if (is_later && r->requested_ms >= first_ms)
       rc = c->is_doubtful ? add_part(&if_successor, r, false) : choose(s, *r, &parts);
     else if (is_later) /* a shard that has removed itself can return only without keys */
       rc = add_part(&parts, r, !c->is_doubtful && !c->departure.incarnation && r->requested_ms < s->point_ms);
-    else if (c->is_member ? is_comparable(r) : !erasure_id_is_special(&r->id))
+    else if (c->is_member ? can_be_matched(r) : !erasure_id_is_special(&r->id))
       rc = add_part(&parts, r, has_all_parts || is_empty);
   }
   const size_t reported = unapplied->len;
   if (rc == DW_OK) rc = report_missed(s, c, &if_successor, unapplied);
   c->needs_choice = unapplied->len > reported;
   if (rc == DW_OK) rc = report_missed(s, c, &parts, unapplied);
-  if (rc == DW_OK && c->is_member && !c->is_doubtful && unapplied->len == reported) rc = settle(s, &parts);
+  if (rc == DW_OK && c->is_member && !c->is_doubtful) rc = parts_add_settled(&parts, &s->settled);
   buf_free(&parts);
   buf_free(&if_successor);
   return rc;
@@ -407,7 +398,7 @@ static int find_own_tags(struct survey *s) {
   const struct erasure_set *own = &s->all->archived.records;
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(own); i++)
-    if (!erasure_id_is_special(&erasure_set_at(own, i)->id)) rc = add_part(&s->own_tags, erasure_set_at(own, i), true);
+    if (erasure_is_part(erasure_set_at(own, i))) rc = add_part(&s->own_tags, erasure_set_at(own, i), true);
   parts_drop_duplicates(&s->own_tags);
   return rc;
 }

@@ -5,10 +5,12 @@
 #include "dabbawal_erasure.h"
 #include "engine/erasure/interface/parts.h"
 #include "replication/archive/backup/retention_policy.h"
+#include "replication/archive/log/object.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/request.h"
 #include "replication/cli/shards/erasure_parts.h"
+#include "replication/cli/shards/shard_command.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
@@ -142,7 +144,7 @@ static void print_backups(const cJSON *r) {
 }
 
 static struct {
-  const char *prefix, *keep, *part;
+  const char *prefix, *keep, *part, *from;
   bool json, wait;
 } flag;
 
@@ -423,18 +425,33 @@ static int erase_cluster(const struct cli_call *c, const char *name) {
 }
 
 /* No move can take keys from an unconfirmed cluster, so one round is enough. */
-static int erase_missed_part(const struct cli_call *c, struct deployment *d, const char *name) {
-  const struct deployed_shard *s = d ? &d->shards[d->named] : NULL;
+static int erase_missed_part(struct cli_call *c, struct deployment *d, const char *name) {
+  const struct deployed_shard *s = &d->shards[d->named];
+  struct part_record missed = {0};
   struct rounds r = {.name = name};
-  if (s && !s->map) return cli_fail("erase", EXIT_RUNTIME, "%s", s->error.text);
-  if (!s || (s->is_confirmed && !deployment_rival(d, s)))
+  if (!archive_name_hash(&(const char *){flag.part}, '\0', &missed.id) || !part_is_tagged(&missed))
+    return cli_fail("erase", EXIT_CONFIG,
+                    "--part: expected an id that dabbawal shard confirm has listed, and that has a tag");
+  if (!s->map) return cli_fail("erase", EXIT_RUNTIME, "%s", s->error.text);
+  if (s->is_confirmed && !deployment_rival(d, s))
     return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: --part is only for a shard that is not confirmed yet");
+  if (!cli_address(c, flag.from)) return EXIT_CONFIG;
+  if (shard_check_erased_name(c->address, &missed.id, name, flag.prefix != NULL))
+    return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: %s", dw_last_error());
   snprintf(r.tag, sizeof r.tag, "%s", flag.part + strlen(flag.part) - 2 * PART_TAG_BYTES);
-  const int rc = erase_on_shard(s, &r, true);
-  if (rc) return cli_result(c, rc);
-  warn_if_unexpected(name, flag.prefix != NULL, false);
-  const char *id = r.parts.at[0].id;
-  return flag.wait && await_completion(s->primary, id) ? cli_result(c, DW_IO) : report(c, s->primary, id);
+  int rc = erase_on_shard(s, &r, true);
+  if (rc == DW_OK && flag.wait) rc = await_completion(s->primary, r.parts.at[0].id);
+  return rc ? cli_result(c, rc) : report(c, s->primary, r.parts.at[0].id);
+}
+
+static int erase_part(struct cli_call *c, const char *name) {
+  struct deployment *d;
+  const int rc = deployment_look(c->word[0], &d);
+  const int code = rc  ? cli_result(c, rc)
+                   : d ? erase_missed_part(c, d, name)
+                       : cli_fail("erase", EXIT_RUNTIME, "nothing was erased: %s is not a shard", c->word[0]);
+  deployment_free(d);
+  return code;
 }
 
 static int erase(struct cli_call *c) {
@@ -443,13 +460,10 @@ static int erase(struct cli_call *c) {
   if ((c->count == 2) == (flag.prefix != NULL)) return cli_fail("erase", EXIT_CONFIG, "give either a key or --prefix");
   const char *name = flag.prefix ? flag.prefix : c->word[1];
   if (!*name) return cli_fail("erase", EXIT_CONFIG, "nothing was erased: the key or prefix must not be empty");
-  if (flag.part && (strlen(flag.part) != DW_ERASURE_ID_BYTES - 1 || flag.part[strspn(flag.part, "0123456789abcdef")]))
-    return cli_fail("erase", EXIT_CONFIG, "--part: expected an id that dabbawal shard confirm has listed");
-  if (flag.part && deployment_look(c->word[0], &d)) return cli_fail("erase", EXIT_RUNTIME, "%s", dw_last_error());
-  if (!flag.part) look_for_shards(c->word[0], &d);
-  const int code = flag.part ? erase_missed_part(c, d, name)
-                   : d       ? erase_deployment(c, &d, name)
-                             : erase_cluster(c, name);
+  if (!flag.part != !flag.from) return cli_fail("erase", EXIT_CONFIG, "--part and --from go together");
+  if (flag.part) return erase_part(c, name);
+  look_for_shards(c->word[0], &d);
+  const int code = d ? erase_deployment(c, &d, name) : erase_cluster(c, name);
   deployment_free(d);
   return code;
 }
@@ -491,6 +505,7 @@ cli_table cli_erase = {
    "restore. NODE is any node; the command finds the primary. On a shard, it erases on all shards, and prints an id that lists their parts. See docs/operations/security/erasure.md.",
    FLAGS(OPTION("--prefix", "PREFIX", flag.prefix, "erase all keys that begin with this; it is not a pattern"),
          OPTION("--part", "ID", flag.part, "erase only on this unconfirmed shard, which has missed the erasure ID"),
+         OPTION("--from", "NODE", flag.from, "with --part: a shard that has that erasure, to check the name"),
          SWITCH("--wait", flag.wait, "wait until the erasure is complete"),
          OPTION("--keep", "POLICY", flag.keep, "your retention policy, to show until when backups hold the keys"),
          SWITCH("--json", flag.json, "print the erasure as JSON"))},

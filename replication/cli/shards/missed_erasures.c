@@ -1,6 +1,7 @@
 /* Finds the erasures that a deployment has made without a cluster that is about to be confirmed. */
 #include <stdlib.h>
 
+#include "engine/erasure/interface/inherited.h"
 #include "engine/erasure/interface/parts.h"
 #include "replication/archive/log/object.h"
 #include "replication/cli/shards/shard_command.h"
@@ -42,8 +43,16 @@ static int read_parts(const struct deployed_shard *s, struct buf *parts, bool *i
   return *is_older ? request_parts(s->primary, "DW.ERASE LIST", parts) : rc;
 }
 
+struct missed_part {
+  struct part_record part;
+  const char *holder; /* the primary of a shard that has it, or NULL if only the archive does */
+};
+
 struct comparison {
-  struct buf own, theirs, missed;
+  struct buf own, theirs; /* of struct part_record */
+  const char *holder;     /* of `theirs` */
+  struct buf missed;      /* of struct missed_part */
+  bool has_confirmed;     /* another shard is */
 };
 
 /* A missed part joins the cluster's own, so that the other parts of that erasure are not listed again. */
@@ -51,62 +60,89 @@ static int add_missed(struct comparison *k) {
   int rc = DW_OK;
   parts_match(&k->theirs, &k->own);
   for (size_t i = 0; rc == DW_OK && i < parts_count(&k->theirs); i++) {
-    const struct part_record *p = parts_at(&k->theirs, i);
-    if (!p->is_covered) rc = buf_append(&k->missed, p, sizeof *p);
-    if (!p->is_covered && rc == DW_OK) rc = buf_append(&k->own, p, sizeof *p);
+    const struct missed_part m = {*parts_at(&k->theirs, i), k->holder};
+    if (m.part.is_covered) continue;
+    rc = buf_append(&k->missed, &m, sizeof m);
+    if (rc == DW_OK) rc = buf_append(&k->own, &m.part, sizeof m.part);
   }
   return rc;
 }
 
-/* An unconfirmed shard counts too, because after a restore of several shards, it may be the only one that has an
- * erasure. If all shards were restored before an erasure, only the archive has it. */
-static int find_missed(const struct deployment *d, const struct deployed_shard *s, struct comparison *k) {
-  bool has_confirmed = false, is_older;
-  int rc = read_parts(s, &k->own, &is_older);
+static int add_settled(struct comparison *k) {
+  parts_match(&k->theirs, &k->own);
+  return parts_add_settled(&k->theirs, &k->own);
+}
+
+/* An unconfirmed shard counts too, because after a restore of several shards, it may be the only one with an erasure.
+ */
+static int compare_all(const struct deployment *d, const struct deployed_shard *s, struct comparison *k,
+                       int (*compare)(struct comparison *)) {
+  int rc = DW_OK;
   for (const struct deployed_shard *other = d->shards; rc == DW_OK && other < d->shards + d->count; other++) {
     if (other == s || !other->map) continue;
-    has_confirmed |= other->is_confirmed;
+    k->has_confirmed |= other->is_confirmed;
+    k->holder = other->primary;
     rc = read_parts(other, &k->theirs, &(bool){false});
-    if (rc == DW_OK) rc = add_missed(k);
+    if (rc == DW_OK) rc = compare(k);
   }
-  if (rc || has_confirmed || is_older) return rc;
-  rc = request_parts(s->primary, "DW.SHARD ARCHIVED", &k->theirs);
-  return rc ? rc : add_missed(k);
+  return rc;
 }
 
-static void print_missed(const struct buf *missed) {
+/* Only the maker of a part may know that it was repeated, so the first pass collects that. If all shards were restored
+ * before an erasure, only the archive has it. */
+static int find_missed(const struct deployment *d, const struct deployed_shard *s, struct comparison *k) {
+  bool is_older;
+  int rc = read_parts(s, &k->own, &is_older);
+  if (rc == DW_OK) rc = compare_all(d, s, k, add_settled);
+  if (rc == DW_OK) rc = compare_all(d, s, k, add_missed);
+  if (rc || k->has_confirmed) return rc;
+  k->holder = NULL;
+  if (!is_older && (rc = request_parts(s->primary, "DW.SHARD ARCHIVED", &k->theirs)) == DW_OK) rc = add_missed(k);
+  if (rc == DW_OK && !k->missed.len)
+    fprintf(stderr,
+            "No serving shard can be asked for later erasures. If the original of shard %s has erased keys since this "
+            "cluster was restored or copied, restore it again.\n",
+            s->entry.name);
+  return rc;
+}
+
+static void print_missed(const struct missed_part *m, const char *node) {
+  const struct part_record *p = &m->part;
   char id[2 * sizeof(struct hash128) + 1];
-  for (size_t i = 0; i < parts_count(missed); i++) {
-    const struct part_record *p = parts_at(missed, i);
-    hash128_hex(&p->id, id);
-    if (p->requested_ms)
-      fprintf(stderr, "  %s, of a %s, requested %s%s\n", id, p->prefix_len ? "prefix" : "key",
-              rfc3339_format(p->requested_ms * NS_PER_MS).text,
-              part_is_tagged(p) ? "" : "; it has no tag, so a wrong or frozen clock can cause this report");
-    else
-      fprintf(stderr, "  %s, in the archive of the original cluster\n", id);
+  hash128_hex(&p->id, id);
+  if (!m->holder) {
+    fprintf(stderr, "  %s, in the archive of the original cluster\n", id);
+    return;
   }
+  fprintf(stderr, "  %s, of a %s, requested %s\n", id, p->prefix_len ? "prefix" : "key",
+          rfc3339_format(p->requested_ms * NS_PER_MS).text);
+  if (!part_is_tagged(p))
+    fputs("    It has no tag, so a wrong or frozen clock can also cause this report.\n", stderr);
+  else if (!shard_flag.ignore_erasures)
+    fprintf(stderr, "    dabbawal erase %s %s --part %s --from %s\n", node, p->prefix_len ? "--prefix PREFIX" : "KEY",
+            id, m->holder);
 }
 
-static void print_remedies(const char *node) {
-  fprintf(stderr,
-          "Do one of these, and confirm it again:\n"
-          "  - If it is a restore, restore it again, which applies the erasures that are archived by now.\n"
-          "  - Erase the keys on this cluster only, for each id: dabbawal erase %s KEY --part ID\n"
-          "    For a prefix, give --prefix PREFIX instead of KEY. The shards do not store erased names, so find them "
-          "in your own records, by the time or by the last 12 digits of the id.\n"
-          "  - If the keys may stay, or an erasure without a tag is still listed after that, give --ignore-erasures.\n",
-          node);
+static void print_remedies(void) {
+  fputs("Do one of these, and confirm it again:\n"
+        "  - If it is a restore, restore it again, which applies the erasures that are archived by now.\n"
+        "  - Run the command below each erasure, if there is one. It erases on this cluster only. The shards do not "
+        "store erased names, so find the name in your own records; the command refuses a wrong one.\n"
+        "  - Give --ignore-erasures, and then repeat each erasure with dabbawal erase. That also deletes newer values "
+        "of its keys, on all shards.\n",
+        stderr);
 }
 
-static bool may_serve_keys(const struct shard_map *map) {
-  return shard_map_slots(map, SLOT_FOREIGN, NULL) + shard_map_slots(map, SLOT_GARBAGE, NULL) < SLOT_COUNT;
+/* A copy that is not complete is never served, and does not have the source's records yet. */
+static bool can_serve_keys(const struct shard_map *map) {
+  return shard_map_slots(map, SLOT_OWNED, NULL) || shard_map_slots(map, SLOT_RETAINED, NULL) ||
+         map->import.phase == IMPORT_READY;
 }
 
 int shard_check_erasures(const struct cli_call *c, const struct deployment *d, const struct deployed_shard *s) {
   struct comparison k = {0};
-  const int rc = may_serve_keys(s->map) ? find_missed(d, s, &k) : DW_OK;
-  const size_t count = parts_count(&k.missed);
+  const int rc = can_serve_keys(s->map) ? find_missed(d, s, &k) : DW_OK;
+  const size_t count = k.missed.len / sizeof(struct missed_part);
   const bool refuses = !shard_flag.ignore_erasures;
   if (rc)
     cli_wrong(c->name, "%scannot check whether %s has missed an erasure: %s%s", refuses ? "" : "warning: ", s->primary,
@@ -115,24 +151,41 @@ int shard_check_erasures(const struct cli_call *c, const struct deployment *d, c
     cli_wrong(c->name, "%sthe cluster at %s has missed %zu erasure%s, so it could bring erased keys back%s:",
               refuses ? "" : "warning: ", s->primary, count, count == 1 ? "" : "s",
               refuses ? "; nothing was changed" : "");
-  print_missed(&k.missed);
-  if (count && refuses) print_remedies(s->primary);
+  for (size_t i = 0; i < count; i++) print_missed((const struct missed_part *)(void *)k.missed.data + i, s->primary);
+  if (count && refuses) print_remedies();
   buf_free(&k.own);
   buf_free(&k.theirs);
   buf_free(&k.missed);
   return refuses && (rc || count) ? EXIT_RUNTIME : EXIT_OK;
 }
 
-/* ---- a shard that gets slots without a move ---------------------------------------------------------- */
+/* ---- the records themselves -------------------------------------------------------------------------- */
 
-static int pass_on(const char *from, const char *to) {
-  struct resp_client *client = NULL;
+/* The bytes belong to the client, which the caller closes even after an error. */
+static int read_records(const char *node, struct resp_client **client, dw_bytes *records) {
+  *client = NULL;
+  const int rc = resp_client_open_as(node, NULL, RECORDS_MS, client);
+  return rc ? rc : resp_client_ask(*client, WORDS("DW.SHARD", "RECORDS"), records);
+}
+
+int shard_check_erased_name(const char *node, const struct hash128 *id, const char *name, bool is_prefix) {
+  struct resp_client *client;
+  dw_bytes records = {0};
+  int rc = read_records(node, &client, &records);
+  if (rc == DW_OK)
+    rc = inherited_check_name((struct slice){records.data, records.size}, id,
+                              (struct slice){(const uint8_t *)name, strlen(name)}, is_prefix);
+  resp_client_close(client);
+  return rc;
+}
+
+static int pass_on(const struct deployed_shard *from, const char *to) {
+  struct resp_client *client;
   struct buf reply = {0};
   dw_bytes records = {0};
   char kind;
-  int rc = resp_client_open_as(from, NULL, RECORDS_MS, &client);
-  if (rc == DW_OK) rc = resp_client_ask(client, WORDS("DW.SHARD", "RECORDS"), &records);
-  if (rc == DW_OK && records.size)
+  int rc = read_records(from->primary, &client, &records);
+  if (rc == DW_OK)
     rc = resp_call_argv(to, RECORDS_MS, 3, (const void *[]){"DW.SHARD", "INHERIT", records.data},
                         (size_t[]){strlen("DW.SHARD"), strlen("INHERIT"), records.size}, &kind, &reply);
   resp_client_close(client);
@@ -140,9 +193,11 @@ static int pass_on(const char *from, const char *to) {
   return rc;
 }
 
+/* For a shard that has keys, the records could hide an erasure that it has really missed. */
 void shard_pass_on_erasures(const struct cli_call *c, const struct deployment *d, const struct deployed_shard *to) {
+  if (can_serve_keys(to->map)) return;
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
-    if (s != to && s->is_confirmed && pass_on(s->primary, to->primary))
+    if (s != to && s->is_confirmed && pass_on(s, to->primary))
       cli_wrong(c->name,
                 "warning: shard %s has not got the erasure records of shard %s, so its restores may wrongly report "
                 "missed erasures until slots move between them: %s",

@@ -83,7 +83,10 @@ int shard_check_one_serves(const struct cli_call *, const struct deployment *);
 /* Fails if another shard has an erasure that this reachable, unconfirmed one lacks. With --ignore-erasures, it warns.
  */
 int shard_check_erasures(const struct cli_call *, const struct deployment *, const struct deployed_shard *);
-/* Gives a shard the other shards' records of erasures, which a move would bring. After an error, it only warns. */
+/* Returns DW_OK if the shard of this node has this erasure with this name. Prints nothing. */
+int shard_check_erased_name(const char *node, const struct hash128 *id, const char *name, bool is_prefix);
+/* Gives a shard without keys the other shards' records of erasures, which a move would bring. After an error, it only
+ * warns. */
 void shard_pass_on_erasures(const struct cli_call *, const struct deployment *, const struct deployed_shard *to);
 
 /* ---- removed_files.c --------------------------------------------------------------------------------- */

@@ -25,6 +25,7 @@ REFUSED = [
     "dw.migration begin a b", "dw.migration end a b", "dw.replay a b",
     "dw.shard init a :", "dw.shard join a : x", "dw.shard login", "dw.shard plan 1", "dw.shard cancel 1", "dw.shard remove", "dw.shard leave",
     "dw.shard replace :", "dw.shard learn x", "dw.shard confirm", "dw.shard claim 1", "dw.shard notice x", "dw.shard serve",
+    "dw.shard records", "dw.shard inherit x",
     "dw.slots open 1 x x x", "dw.slots read 1 1", "dw.slots freeze", "dw.slots release x", "dw.slots settle a",
     "flushall", "flushdb", "dbsize", "dw.checksum", "monitor",
 ]
@@ -61,7 +62,7 @@ NO_KEYS = """
     sentinel|sentinels sentinel|slaves slowlog|len slowlog|reset spublish ssubscribe sunsubscribe time unsubscribe unwatch wait
     acl|dryrun client|capa failover sentinel|failover sentinel|get-primary-addr-by-name sentinel|primaries sentinel|primary waitaof
     asking cluster|countkeysinslot cluster|getkeysinslot cluster|info cluster|keyslot cluster|myid cluster|myshardid cluster|nodes
-    cluster|shards cluster|slots dw.relay dw.shard|map dw.shard|poll dw.shard|status
+    cluster|shards cluster|slots dw.relay dw.shard|map dw.shard|poll dw.shard|status dw.shard|parts dw.shard|archived
 """
 
 

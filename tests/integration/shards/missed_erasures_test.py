@@ -116,6 +116,17 @@ def a_repeated_erasure_ends_the_refusal_at_once(processes):
     shard("confirm", new)
 
 
+def a_copy_of_a_failed_erasure_does_not_count_once_it_is_repeated(processes):
+    shards, a, b = two_shards(processes)
+    a.call("DW.ERASE", "KEY", HIGH, "SHARD", "0123456789ab")
+    (c,) = shards.start("c")
+    shards.move("0", c)
+    dabbawal("erase", a.addresses, HIGH, "--wait")
+    new = restore_latest(shards, b, "new")
+    b.primary.kill()
+    shard("confirm", new)
+
+
 def an_unconfirmed_shard_counts_while_another_serves(processes):
     shards, a, b = two_shards(processes)
     stale = restore_latest(shards, b, "stale")
@@ -176,11 +187,15 @@ def a_missed_part_is_erased_on_its_shard_only(processes):
     b.call("SET", f"u:{HIGH}", "new")
     original = "--cluster", b.primary.status()["cluster_id"], "--to-lsn", b.primary.await_archived()
     b.primary.kill()
-    says(shard("confirm", stale.address, code=1), missed, f"dabbawal erase {stale.address} KEY --part ID")
-    says(dabbawal("erase", a.addresses, "k", "--part", missed, code=1), "not confirmed yet")
-    says(dabbawal("erase", stale.address, "k", "--part", "12", code=2), "expected an id")
+    part = "--part", missed, "--from", a.addresses
+    says(shard("confirm", stale.address, code=1), f"dabbawal erase {stale.address} --prefix PREFIX {' '.join(part)}")
+    says(dabbawal("erase", a.addresses, "k", *part, code=1), "not confirmed yet")
+    for wrong in "12", "0" * 32:
+        says(dabbawal("erase", stale.address, "k", "--part", wrong, *part[2:], code=2), "expected an id")
+    says(dabbawal("erase", stale.address, "u:", *part, code=1), "that erasure is of a prefix")
+    says(dabbawal("erase", stale.address, "--prefix", "v:", *part, code=1), "that erasure is of another prefix")
     clock.skip(120)
-    dabbawal("erase", stale.address, "--prefix", "u:", "--part", missed, "--wait")
+    dabbawal("erase", stale.address, "--prefix", "u:", *part, "--wait")
     shard("confirm", stale.address)
     assert (a.call("GET", f"u:{LOW}"), stale.call("GET", f"u:{HIGH}")) == ("new", None)
 
@@ -200,8 +215,11 @@ def a_shard_that_claims_its_slots_has_missed_nothing(processes):
     dabbawal("erase", c.addresses, "before it is added")
     shard("add", a, "c", c)
     assert "warning" not in shard("claim", a, "c")
-    for bad in "x", b"\1\1k\1v":
-        says(c.ask("DW.SHARD", "INHERIT", bad), "not a shard's records")
+    with a.primary.connect() as client:
+        records = client.send(("DW.SHARD", "RECORDS")).reply(binary=True)
+    says(c.ask("DW.SHARD", "INHERIT", records[:-1]), "not a shard's records")
+    says(c.ask("DW.SHARD", "INHERIT", bytes(16) + records[16:]), "of this deployment")
+    says(c.ask("DW.SHARD", "INHERIT", records[:16] + b"\1" + records[17:]), "encrypted at rest")
     for one in a, c:
         new = restore_latest(shards, one, f"new-{one.name}")
         shard("confirm", new, "--replace-running", "--dry-run")
@@ -255,4 +273,5 @@ play(a_missed_erasure_prevents_a_confirmation, another_part_does_not_hide_a_miss
      a_repeated_erasure_ends_the_refusal_at_once, an_unconfirmed_shard_counts_while_another_serves,
      an_erasure_outlasts_the_shard_that_has_made_it, a_copy_does_not_count_twice, the_refusal_lists_the_erasures_of_all_shards_once,
      a_missed_part_is_erased_on_its_shard_only, a_shard_that_claims_its_slots_has_missed_nothing, all_shards_were_restored_before_an_erasure,
-     kept_keys_count_although_the_slots_have_moved, a_restore_says_that_a_frozen_time_selects_too_much)
+     kept_keys_count_although_the_slots_have_moved, a_restore_says_that_a_frozen_time_selects_too_much,
+     a_copy_of_a_failed_erasure_does_not_count_once_it_is_repeated)

@@ -51,7 +51,7 @@ def after_an_outage_the_shards_wait_for_each_other(processes):
     assert a.ask("GET", IN_B) == f"MOVED 8000 {b.addresses}"
     assert states(a) == {"a": "waiting", "b": "waiting", "c": "unreachable"} and not a.status()["served_slots"]
     said = dabbawal("shard", "status", a.addresses)
-    assert "a primary of shard c" in said and "a primary of shard b" not in said, said
+    assert "the primary of shard c" in said and "the primary of shard b" not in said, said
     says(a.primary.await_finding("shard-waiting")["what"], "the answer of the shard c")
     says(a.call("CLUSTER", "INFO"), "cluster_state:fail", "cluster_slots_fail:5461")
     says(a.call("INFO", "shards"), "dw_shard_waiting:1")
@@ -110,7 +110,7 @@ def a_primary_without_its_followers_does_not_count(processes):
     b.primary.start()
     b.await_view("its primary", a, lambda view: view["reachable"] and view["epoch"])
     says(b.ask("GET", IN_C), WAITING)
-    says(dabbawal("shard", "status", b.addresses), "waits for its own followers", "a primary of shard a")
+    says(dabbawal("shard", "status", b.addresses), "waits for its own followers", "the primary of shard a")
     follower.start()
     b.await_status("the end of the wait", lambda status: not status["waiting"])
 

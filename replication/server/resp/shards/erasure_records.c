@@ -44,7 +44,7 @@ int erasure_records_list_parts(struct admin_call *call) {
   return reply_parts(call, &parts, rc);
 }
 
-/* Until its confirmation, the map of a restored cluster names the cluster that it was restored from. */
+/* Until DW.SHARD REPLACE, the map of a restored cluster names the cluster that it was restored from. */
 static int list_archive_of_original(dw_engine *e, struct buf *names) {
   const char *url = engine_options(e)->archive;
   struct bucket *bucket = NULL;
@@ -73,8 +73,7 @@ int erasure_records_list_archived(struct admin_call *call) {
 }
 
 int erasure_records_export(struct admin_call *call) {
-  const int rc = inherited_export_all(call->e, &call->text);
-  return rc || call->text.len ? rc : resp_nil(&call->reply, call->proto);
+  return inherited_export_all(call->e, &call->text);
 }
 
 int erasure_records_adopt(struct admin_call *call) {
