@@ -37,8 +37,8 @@ typedef struct {
   dw_log_fn log;
   void *arg;
   /* --successors: the ids of the clusters that have replaced this shard, in hex and separated by commas, or "none". It
-   * is borrowed during the call, and may be NULL. Only the restore of a shard uses it. If that needs it or finds it
-   * wrong, dw_restore returns DW_INVALID, and the message says why. */
+   * is borrowed during the call, and may be NULL. Only the restore of a shard uses it. If the list is wrong, or is
+   * needed but NULL, dw_restore returns DW_INVALID, and the message says why. */
   const char *successors;
 } dw_restore_options;
 

@@ -30,8 +30,7 @@ struct part_record {
   bool is_covered;     /* the shard that is being checked has its own part, or needs none */
   /* parts_match sets these. */
   bool is_repeated; /* the list has a later erasure of the same name */
-  bool
-      is_settled; /* the shard has this part or a later one of the same name, so no other list can count it as missed */
+  bool is_settled;  /* the shard has this part or a later one of the same name, so no list counts it as missed */
 };
 
 bool part_is_tagged(const struct part_record *);

@@ -178,8 +178,8 @@ static bool may_be_copy(struct survey *s, const struct cluster *c) {
   return false;
 }
 
-/* The erasures of a copy would delete keys that must stay, and without those of a real successor, erased keys return.
- */
+/* Only the operator can choose. The erasures of a copy would delete keys that must stay, but without those of a real
+ * successor, erased keys return. */
 static int check_choice(struct survey *s) {
   char ids[4 * (ID_DIGITS + 1)] = "", id[ID_DIGITS + 1];
   size_t n = 0, named = 0;

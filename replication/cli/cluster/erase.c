@@ -326,8 +326,8 @@ static int erase_on_shard(const struct deployed_shard *s, struct rounds *r, bool
   return rc ? dw_fail_prefix(rc, "shard %s", s->entry.name) : DW_OK;
 }
 
-/* An untagged part matches only untagged ones, so after a refusal, the shards that have had the tag get one too.
- */
+/* An untagged part matches only untagged ones. So if a shard of an older release refuses the tag, the shards that
+ * have accepted it get an untagged part too. */
 static int erase_on_next(const struct deployment *d, size_t next, struct rounds *r, bool is_reported) {
   const bool had_tag = r->tag[0] != 0;
   int rc = erase_on_shard(&d->shards[next], r, is_reported);

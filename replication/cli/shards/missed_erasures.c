@@ -52,7 +52,7 @@ struct comparison {
   struct buf own, theirs; /* of struct part_record */
   const char *holder;     /* of `theirs` */
   struct buf missed;      /* of struct missed_part */
-  bool has_confirmed;     /* another shard is */
+  bool has_confirmed;     /* another shard is confirmed */
 };
 
 /* A missed part joins the cluster's own, so that the other parts of that erasure are not listed again. */
@@ -73,8 +73,7 @@ static int add_settled(struct comparison *k) {
   return parts_add_settled(&k->theirs, &k->own);
 }
 
-/* An unconfirmed shard counts too, because after a restore of several shards, it may be the only one with an erasure.
- */
+/* An unconfirmed shard counts too. After a restore of several shards, it may be the only one with an erasure. */
 static int compare_all(const struct deployment *d, const struct deployed_shard *s, struct comparison *k,
                        int (*compare)(struct comparison *)) {
   int rc = DW_OK;
@@ -199,7 +198,7 @@ void shard_pass_on_erasures(const struct cli_call *c, const struct deployment *d
   for (const struct deployed_shard *s = d->shards; s < d->shards + d->count; s++)
     if (s != to && s->is_confirmed && pass_on(s, to->primary))
       cli_wrong(c->name,
-                "warning: shard %s has not got the erasure records of shard %s, so its restores may wrongly report "
+                "warning: shard %s did not receive the erasure records of shard %s, so its restores may wrongly report "
                 "missed erasures until slots move between them: %s",
                 to->entry.name, s->entry.name, dw_last_error());
 }
