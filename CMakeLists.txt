@@ -3,12 +3,21 @@
 # One library per layer, so that the linker and the include paths keep the arrows pointing one way:
 #   programs (replication/cli, server, router) -> replication -> engine -> wal -> (os, zstd, xxHash)
 # Users link one libdabbawal (static or shared) made of the first three layers' objects, or libdabbawal-server, which adds the ports.
-cmake_minimum_required(VERSION 3.20)
+cmake_minimum_required(VERSION 4.4)
 project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: three files in engine/store/rocksdb/
 
-set(CMAKE_C_STANDARD 17)
-set(CMAKE_C_STANDARD_REQUIRED ON)
-set(CMAKE_C_EXTENSIONS OFF)
+# These apply to dabbawal's own sources. The public headers also work with C99 and C++17.
+foreach(language C CXX)
+  set(compiler ${CMAKE_${language}_COMPILER_ID})
+  set(version ${CMAKE_${language}_COMPILER_VERSION})
+  if((compiler STREQUAL "GNU" AND version VERSION_LESS 16) OR (compiler STREQUAL "Clang" AND version VERSION_LESS 22))
+    message(FATAL_ERROR "dabbawal needs GCC 16, Clang 22 or newer, but ${CMAKE_${language}_COMPILER} has version ${version}")
+  endif()
+  set(CMAKE_${language}_STANDARD 23)
+  set(CMAKE_${language}_STANDARD_REQUIRED ON)
+  set(CMAKE_${language}_EXTENSIONS OFF)
+endforeach()
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF) # there are none, and ccache cannot keep the files that are scanned
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 if(NOT CMAKE_CXX_COMPILER_LAUNCHER) # so that ccache also keeps the C++ files, which are slow to compile
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_C_COMPILER_LAUNCHER})
@@ -137,14 +146,9 @@ endif()
 if(ENGINE_SOURCES)
   dw_layer(dw_engine ${ENGINE_SOURCES})
   target_include_directories(dw_engine SYSTEM PRIVATE ${ROCKSDB_INCLUDE})
-  if(DW_ROCKSDB_VERSION VERSION_LESS 10)
-    set(rocksdb_standard -std=c++17)
-  else()
-    set(rocksdb_standard -std=c++20)
-  endif()
   # RocksDB may be built without RTTI, and its C++ headers are not clean under our warnings.
   set_source_files_properties(engine/store/rocksdb/encrypted_file_system.cc engine/store/rocksdb/store_env.cc PROPERTIES
-    COMPILE_OPTIONS "${rocksdb_standard};-fno-rtti;-fno-sanitize=vptr")
+    COMPILE_OPTIONS "-fno-rtti;-fno-sanitize=vptr")
   list(APPEND DW_LAYERS dw_engine)
 endif()
 if(REPLICATION_SOURCES)

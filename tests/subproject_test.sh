@@ -42,7 +42,7 @@ C
 project() {
   mkdir "$dir/$1"
   cat >"$dir/$1/CMakeLists.txt" <<CMAKE
-cmake_minimum_required(VERSION 3.20)
+cmake_minimum_required(VERSION 4.4)
 project($1 C)
 $2
 add_executable(shared ../app.c)
@@ -83,7 +83,7 @@ project fetch "include(FetchContent)
 FetchContent_Declare(dabbawal GIT_REPOSITORY \"file://$source\" GIT_TAG HEAD GIT_SHALLOW ON)
 FetchContent_MakeAvailable(dabbawal)"
 # clang warns of the same at every level.
-CC=clang CFLAGS="" LDFLAGS=-fuse-ld=lld cmake -G Ninja -S "$dir/fetch" -B "$dir/fetch/b" -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_FLAGS_RELEASE="-O0 -DNDEBUG" -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
+CC=clang-22 CXX=clang++-22 CFLAGS="" LDFLAGS=-fuse-ld=lld cmake -G Ninja -S "$dir/fetch" -B "$dir/fetch/b" -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_FLAGS_RELEASE="-O0 -DNDEBUG" -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
 cmake --build "$dir/fetch/b" >"$dir/log" || { grep -A9 'error:' "$dir/log"; exit 1; }
 run fetch
 

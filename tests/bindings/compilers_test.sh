@@ -13,7 +13,7 @@ void visit(engine &db) {
   if (auto value = db.get("visits")) db.put("last", *value);
   for (auto [key, value] : db.prefix("user:")) db.put(value, key);
 }'
-for compiler in "g++ -std=c++20" "clang++ -std=c++17" "clang++ -std=c++20"; do
+for compiler in "g++ -std=c++20" "g++ -std=c++23" "clang++-22 -std=c++17" "clang++-22 -std=c++23"; do
   command -v "${compiler%% *}" >/dev/null || { echo "skipped: $compiler: it is not installed"; continue; }
   $compiler -Wall -Wextra -Wconversion -Wshadow -Wpedantic -Wold-style-cast -Werror "-I$1/engine/include" -fsyntax-only -xc++ - <<<"$program"
 done

@@ -84,7 +84,7 @@ for protocol in 2 3; do
     "OK 1 appendonly yes"
 done
 # shellcheck disable=SC2046
-cc -std=c17 -Wall -Wextra -Werror "$here/hiredis.c" $(pkg-config --cflags --libs hiredis) -o "$dir/hiredis"
+cc -std=c23 -Wall -Wextra -Werror "$here/hiredis.c" $(pkg-config --cflags --libs hiredis) -o "$dir/hiredis"
 try hiredis "$dir/hiredis" "$port"
 try redis-py /usr/bin/python3 "$here/redis_py.py" "$port"
 if install_node_clients; then

@@ -63,7 +63,7 @@ def is_reference_build():
     settings = pathlib.Path(BUILD, "CMakeCache.txt").read_text()
     compiler = re.search(r"^CMAKE_C_COMPILER:\w+=(.*)", settings, re.M)[1]
     has_default_flags = all(f"\n{name}:STRING=\n" in settings for name in ("CMAKE_BUILD_TYPE", "CMAKE_C_FLAGS"))
-    return platform.machine() == "x86_64" and has_default_flags and run(compiler, "--version").startswith("gcc (Debian 12.")
+    return platform.machine() == "x86_64" and has_default_flags and "gcc" in compiler and run(compiler, "-dumpfullversion").startswith("16.")
 
 
 def link_without_source(client):
@@ -112,7 +112,7 @@ def compare(counts, baseline):
 
 def main():
     if not shutil.which("valgrind") or not is_reference_build():
-        return skip("the baseline needs valgrind, and the release build of Debian 12's gcc for x86-64")
+        return skip("the baseline needs valgrind, and the release build of GCC 16 for x86-64")
     if not has_lua():
         return None
     updates = "--update" in sys.argv

@@ -21,7 +21,7 @@ from cache import cache_directory  # noqa: E402
 BUILD = Path(sys.argv[1]).resolve()
 CACHE = cache_directory("clang-tidy")
 # The analyzer gives a function up after so many steps: a tenth of its default, in a quarter of the time.
-COMMAND = ["clang-tidy", "-p", str(BUILD), "--quiet", *(f"--extra-arg={w}" for w in "-Wthread-safety -Xclang -analyzer-config -Xclang max-nodes=20000".split())]
+COMMAND = ["clang-tidy-22", "-p", str(BUILD), "--quiet", *(f"--extra-arg={w}" for w in "-Wthread-safety -Xclang -analyzer-config -Xclang max-nodes=20000".split())]
 # The analyzer spends much of its time in page faults. Huge pages, and a heap that is not trimmed, avoid most of them.
 HEAP = "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824"
 INCLUDE = re.compile(rb'^\s*#\s*include\s*["<]([^">]+)', re.M)
@@ -34,7 +34,7 @@ def portable(text):
 
 def common_inputs():
     """This script, the checks, and the size and time of clang-tidy and of each system header."""
-    system = [shutil.which("clang-tidy")]
+    system = [shutil.which(COMMAND[0])]
     system += sorted(f"{folder}/{name}" for top in ("/usr/include", "/usr/local/include") for folder, _, names in os.walk(top) for name in names)
     stats = [(path, os.stat(path).st_size, os.stat(path).st_mtime_ns) for path in system if os.path.exists(path)]
     return hashlib.sha256(repr((Path(__file__).read_text(), Path(".clang-tidy").read_text(), stats)).encode()).hexdigest()

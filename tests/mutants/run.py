@@ -128,12 +128,12 @@ class Build:
         (self.work / file).parent.mkdir(parents=True, exist_ok=True)
         tool(f"the patch no longer applies to {file}", "patch", "-s", "-f", "-F1", "-r-", "-i", patch,
              "-o", self.work / file, self.source / file)
-        return file, tool("does not compile", *self.cc, "-std=c17", "-I.source", "-I.source/engine/include",
+        return file, tool("does not compile", *self.cc, "-std=c23", "-I.source", "-I.source/engine/include",
                           "-E", "-P", file, cwd=self.work)
 
     def compile(self, name, text):
         (self.work / name).write_bytes(text)
-        tool("does not compile", *self.launcher, *self.cc, "-w", "-std=c17", "-c", name, "-o", f"{name}.o",
+        tool("does not compile", *self.launcher, *self.cc, "-w", "-std=c23", "-c", name, "-o", f"{name}.o",
              cwd=self.work)
         return self.work / f"{name}.o"
 

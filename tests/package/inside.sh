@@ -201,7 +201,7 @@ the_readme_embeds_the_packaged_library() {
 
 the_readme_embeds_it_from_a_git_url_with_cmake() {
   cat >CMakeLists.txt <<'CMAKE'
-cmake_minimum_required(VERSION 3.20)
+cmake_minimum_required(VERSION 4.4)
 project(example C)
 include(FetchContent)
 FetchContent_Declare(dabbawal GIT_REPOSITORY file:///root/dabbawal.git GIT_TAG HEAD)

@@ -56,7 +56,7 @@ void promote_own_address(const struct node *n, char out[MSG_ADDRESS_BYTES]) {
 
 /* ---- peers ------------------------------------------------------------------------------------ */
 
-static void unreachable(struct candidate *c, size_t i) {
+static void drop_unreachable_peer(struct candidate *c, size_t i) {
   struct asker *a = &c->peer[i];
   char text[200];
   snprintf(text, sizeof text, "%.190s", asker_why(a));
@@ -76,7 +76,7 @@ static void peer_pump(struct node *n, struct candidate *c, size_t i) {
     return;
   }
   if (state == ASKER_FAILED) {
-    unreachable(c, i);
+    drop_unreachable_peer(c, i);
     return;
   }
   if (state == ASKER_ANSWERED) {

@@ -57,7 +57,7 @@ class Declarations(Case):
                     place, field = getattr(kind.ctype, field), field.rstrip("_")
                     facts.append(f"offsetof({name}, {field}) == {place.offset} && sizeof((({name} *)0)->{field}) == {place.size}")
         lines += [f'_Static_assert({fact}, "{fact}");' for fact in facts]
-        compilers = [["cc"]] + [["clang", "-ffreestanding", "--target=aarch64-linux-gnu"]] * bool(shutil.which("clang"))
+        compilers = [["cc"]] + [["clang-22", "-ffreestanding", "--target=aarch64-linux-gnu"]] * bool(shutil.which("clang-22"))
         for compiler in compilers:
             subprocess.run([*compiler, "-std=c11", "-fsyntax-only", f"-I{include}", "-xc", "-"], input="\n".join(lines), text=True, check=True)
 

@@ -295,7 +295,7 @@ struct writer {
 
 static void *write_until_fenced(void *arg) {
   struct writer *w = arg;
-  for (unsigned i = 0;; i++) {
+  for (;;) {
     char key[40];
     snprintf(key, sizeof key, "w%d-%06u", w->id, w->acked);
     int rc = put(w->n, key, key, NULL);

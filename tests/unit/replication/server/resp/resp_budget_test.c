@@ -64,9 +64,9 @@ END_TEST
 
 static void *take_and_give(void *arg) {
   struct budget *b = arg;
-  size_t held = 0, refused = 0;
+  size_t held = 0;
   for (size_t i = 1; i <= 20000; i++) {
-    if (!budget_ask(b, &held, (i * 2654435761u) % (4 * MB), BUDGET_KEEP_ALL)) refused++;
+    (void)budget_ask(b, &held, (i * 2654435761u) % (4 * MB), BUDGET_KEEP_ALL);
     if (atomic_load(&b->used) > b->limit) return NULL;
     if (i % 3 == 0) budget_update(b, &held, 0);
   }

@@ -347,7 +347,7 @@ START_TEST(test_scan_returns_every_key_that_stays_exactly_once_while_others_come
   size_t calls = 0, keys = 0;
   do {
     cursor = scan_once(cursor, calls % 2 ? "COUNT 37" : "COUNT 100 MATCH *", seen, &keys);
-    char come[64], go[64]; /* around the place where it stands, the key to go on at included */
+    char come[96], go[96]; /* around the place where it stands, the key to go on at included */
     snprintf(come, sizeof come, "MSET a%zu 1 k%zux 1 z%zu 1\r\n", calls, calls * 40, calls);
     snprintf(go, sizeof go, "DEL a%zu k%zux z%zu\r\n", calls / 2, calls / 2 * 40, calls / 2);
     talk(fd, come, "+OK\r\n");
