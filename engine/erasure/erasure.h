@@ -66,6 +66,9 @@ int erasures_changed(dw_engine *, dw_snapshot *, dw_lsn *lsn, struct erasure_set
 /* Adds the records that moves have brought, and those of removed shards. Errors: DW_NO_MEMORY, and those of reading the
  * store. */
 int erasures_inherited(dw_engine *, struct erasure_set *);
+/* Fills the empty list with a struct part_record for each of the shard's own and inherited parts, as after
+ * parts_drop_duplicates. The caller frees it, also after an error. The errors are those of erasures_inherited. */
+int erasures_parts(dw_engine *, struct buf *list);
 /* Reports that the archive has all erasures that erasures_changed has returned up to this LSN. */
 void erasures_note_archived(dw_engine *, dw_lsn);
 

@@ -6,6 +6,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/key_guard.h"
 #include "engine/encryption/encryption.h"
+#include "engine/erasure/interface/parts.h"
 #include "engine/erasure/internal.h"
 #include "engine/shard/shard.h"
 #include "wal/base/service/clock.h"
@@ -169,4 +170,17 @@ struct shard_departure inherited_departure_of(const struct erasure *r) {
                               .wall_ms = r->requested_ms ? r->requested_ms : r->recorded_ms};
   memcpy(d.deployment.b, r->secret, sizeof d.deployment.b);
   return d;
+}
+
+int erasures_parts(dw_engine *e, struct buf *list) {
+  struct erasure_set set = {};
+  int rc = erasures_changed(e, NULL, &(dw_lsn){0}, &set);
+  if (rc == DW_OK) rc = erasures_inherited(e, &set);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
+    const struct part_record p = part_of(erasure_set_at(&set, i));
+    if (erasure_is_part(erasure_set_at(&set, i))) rc = buf_append(list, &p, sizeof p);
+  }
+  buf_free(&set.bytes);
+  parts_drop_duplicates(list);
+  return rc;
 }

@@ -152,6 +152,35 @@ int restore_check_successors(const char *list) {
   return dw_fail(DW_INVALID, "the successors must be full cluster ids, separated by commas, or the word none");
 }
 
+static int announce_successor(void *arg, const struct hash128 *cluster) {
+  const struct restore_options *opt = arg;
+  char id[ID_DIGITS + 1], line[256];
+  hash128_hex(cluster, id);
+  snprintf(line, sizeof line,
+           "cluster %s has recorded the removal or replacement of this shard. The restore may apply its erasures, or "
+           "ask for --successors; a dry run does not check that",
+           id);
+  if (opt->say) opt->say(opt->arg, line);
+  return DW_OK;
+}
+
+int restore_others_preview(struct bucket *bucket, const struct restore_options *opt) {
+  const size_t length = opt->successors ? strlen(opt->successors) : 0;
+  for (size_t at = 0; at + ID_DIGITS <= length; at += ID_DIGITS + 1) {
+    const char *text = opt->successors + at;
+    struct hash128 id;
+    (void)archive_name_hash(&(const char *){text}, text[ID_DIGITS], &id);
+    if (removed_shard_find(bucket, &id, &opt->cluster) == DW_NOT_FOUND)
+      return dw_fail(
+          DW_CONFLICT,
+          "--successors names cluster %.32s, which has not recorded the removal or replacement of this shard "
+          "in this archive",
+          text);
+  }
+  (void)removed_shard_each_successor(bucket, &opt->cluster, announce_successor, (void *)opt);
+  return DW_OK;
+}
+
 static bool is_named(const struct survey *s, const struct cluster *c) {
   char id[ID_DIGITS + 1];
   hash128_hex(&c->archived.id, id);

@@ -12,6 +12,9 @@
  * DW_CONFLICT (opt->successors is needed or wrong), DW_NO_MEMORY, and those of the bucket and of reading the store. */
 int restore_others_check(struct env *, struct bucket *, const struct restore_options *, uint64_t point_ms,
                          dw_engine *shard, struct restore_dir_end *end);
+/* For a dry run, which has no restored data to decide with. Names the cluster's successors through opt->say. Blocks.
+ * Errors: DW_CONFLICT (opt->successors names another cluster). The restore itself reports those of the bucket. */
+int restore_others_preview(struct bucket *, const struct restore_options *);
 /* Returns DW_INVALID unless the text is NULL or has the form of restore_options.successors. Pure. */
 int restore_check_successors(const char *);
 

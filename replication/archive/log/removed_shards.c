@@ -1,6 +1,8 @@
 /* See removed_shards.h. */
 #include "replication/archive/log/removed_shards.h"
 
+#include "replication/archive/log/catalog.h"
+
 #include "wal/base/status.h"
 
 struct departure_ids {
@@ -16,6 +18,26 @@ int removed_shard_find(struct bucket *bucket, const struct hash128 *cluster, con
   const struct departure_ids ids = ids_of(removed);
   const int rc = archive_erasures_find(bucket, cluster, &ids.removal);
   return rc == DW_NOT_FOUND ? archive_erasures_find(bucket, cluster, &ids.replacement) : rc;
+}
+
+struct successor_search {
+  struct bucket *bucket;
+  const struct hash128 *removed;
+  int (*visit)(void *arg, const struct hash128 *cluster);
+  void *arg;
+};
+
+static int visit_if_successor(void *arg, const struct hash128 *cluster) {
+  const struct successor_search *s = arg;
+  const int rc = removed_shard_find(s->bucket, cluster, s->removed);
+  if (rc == DW_OK) return s->visit(s->arg, cluster);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int removed_shard_each_successor(struct bucket *bucket, const struct hash128 *removed,
+                                 int (*visit)(void *arg, const struct hash128 *cluster), void *arg) {
+  struct successor_search search = {bucket, removed, visit, arg};
+  return catalog_other_clusters(bucket, removed, visit_if_successor, &search);
 }
 
 bool archived_cluster_lists(const struct archived_cluster *c, struct hash128 id) {

@@ -8,6 +8,9 @@
 
 /* Returns DW_OK if the cluster has archived the removal or the replacement of the other one, or DW_NOT_FOUND. */
 int removed_shard_find(struct bucket *, const struct hash128 *cluster, const struct hash128 *removed);
+/* Visits the clusters that have archived that. It stops at the first error, and returns it. */
+int removed_shard_each_successor(struct bucket *, const struct hash128 *removed,
+                                 int (*visit)(void *arg, const struct hash128 *cluster), void *arg);
 
 /* Set `id`, and zero the rest. */
 struct archived_cluster {

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/erasure/erasure.h"
 #include "engine/core/engine.h"
 #include "replication/cli/backup/restore_keys_state.h"
 #include "replication/cli/connect_options.h"
@@ -69,6 +70,7 @@ static int run_owners(struct run *r) {
     printf("the backup has only shard %s, with %u of the %u slots; the keys of other slots are left alone\n",
            r->source.name, r->source.slot_count, SLOT_COUNT);
   if (rc == DW_OK) rc = erasure_filter_create(r->then, &r->erasures);
+  if (rc == DW_OK && r->source.name[0]) rc = erasures_parts(r->then, &r->source_parts);
   if (rc == DW_OK) rc = dw_snapshot_create(r->then, NULL, &r->snapshot);
   return rc ? rc : owners_visit(r->opt->address, TIMEOUT_MS, &r->source.slots, run_databases, r);
 }
@@ -146,12 +148,14 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
                     "with --into its home, correct stock with INCRBY or DECRBY, and set other refused keys by hand",
                     r->first_refusal.text);
   if (!say_counts(r) && code == EXIT_OK)
-    code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
-                    opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");
+    code = cli_fail("restore", EXIT_RUNTIME, "no key%s begins with '%.200s', either in the backup or in the cluster%s",
+                    r->source.name[0] ? " of the backup's slots" : "", opt->prefix,
+                    strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");
   if (r->undid_erasure && code == EXIT_OK) code = EXIT_RUNTIME;
   erasure_filter_destroy(r->erasures);
   dw_snapshot_destroy(r->snapshot);
   (void)dw_close(r->then);
+  buf_free(&r->source_parts);
   buf_free(&r->bytes);
   buf_free(&r->out);
   buf_free(&r->temporary.name);

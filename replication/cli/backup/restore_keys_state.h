@@ -42,6 +42,7 @@ struct run {
   dw_engine *then;
   dw_snapshot *snapshot;
   struct erasure_filter *erasures; /* those of the source */
+  struct buf source_parts;         /* see erasures_parts */
   struct shard_part source;
   const char *address, *shard;  /* of the primary that is being written to; `shard` may be NULL */
   const struct slot_set *slots; /* those that are restored there */

@@ -233,6 +233,32 @@ static const char *state_of_all(const cJSON *r) {
   return "complete";
 }
 
+/* A shard that has made up for a missed erasure has a part with the same tag, but another id. The tag is in the
+ * second half of an id. */
+static int ask_status_of_part(const struct deployed_shard *s, const char *id, cJSON **status) {
+  struct part_record wanted = {};
+  const char *found = NULL;
+  const cJSON *one;
+  cJSON *all;
+  int rc = ask(s->primary, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
+  if (rc) return dw_fail_prefix(rc, "shard %s", s->entry.name);
+  const bool is_tagged = archive_name_hash(&(const char *){id}, '\0', &wanted.id) && part_is_tagged(&wanted);
+  cJSON_ArrayForEach(one, all) {
+    const char *other = field_text(one, "id");
+    if (strlen(other) != strlen(id)) continue;
+    const size_t half = strlen(id) / 2;
+    if (strcmp(other, id) == 0 || (!found && is_tagged && strcmp(other + half, id + half) == 0)) found = other;
+  }
+  if (!found)
+    rc = dw_fail(DW_NOT_FOUND,
+                 "shard %s has no part of this erasure, so it may hold the keys. Check the id, or erase again",
+                 s->entry.name);
+  else if ((rc = ask_status(s->primary, found, status)) != DW_OK)
+    rc = dw_fail_prefix(rc, "shard %s", s->entry.name);
+  cJSON_Delete(all);
+  return rc;
+}
+
 static int add_shard(cJSON *r, const struct deployed_shard *s, const struct erasure_part *part) {
   cJSON *one = NULL;
   const char *list = s->entry.is_removed ? "removed_shards" : part ? "shards" : "uncovered_shards";
@@ -240,8 +266,8 @@ static int add_shard(cJSON *r, const struct deployed_shard *s, const struct eras
     one = json_append_object(cJSON_GetObjectItem(r, list));
     return json_text(one, "shard", s->entry.name) ? DW_OK : dw_fail_nomem(sizeof *one);
   }
-  const int rc = ask_status(s->primary, part->id, &one);
-  if (rc) return dw_fail_prefix(rc, "shard %s", s->entry.name);
+  const int rc = ask_status_of_part(s, part->id, &one);
+  if (rc) return rc;
   (void)cJSON_AddItemToArray(cJSON_GetObjectItem(r, list), one);
   return DW_OK;
 }
@@ -431,7 +457,7 @@ static int erase_missed_part(struct cli_call *c, struct deployment *d, const cha
   struct rounds r = {.name = name};
   if (!archive_name_hash(&(const char *){flag.part}, '\0', &missed.id) || !part_is_tagged(&missed))
     return cli_fail("erase", EXIT_CONFIG,
-                    "--part: expected an id that dabbawal shard confirm has listed, and that has a tag");
+                    "--part: expected an id of 32 hex digits, from a command that dabbawal shard confirm has printed");
   if (!s->map) return cli_fail("erase", EXIT_RUNTIME, "%s", s->error.text);
   if (s->is_confirmed && !deployment_rival(d, s))
     return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: --part is only for a shard that is not confirmed yet");
@@ -440,6 +466,7 @@ static int erase_missed_part(struct cli_call *c, struct deployment *d, const cha
     return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: %s", dw_last_error());
   snprintf(r.tag, sizeof r.tag, "%s", flag.part + strlen(flag.part) - 2 * PART_TAG_BYTES);
   int rc = erase_on_shard(s, &r, true);
+  if (rc == DW_OK) fputs("The erased keys are not counted, because an unconfirmed shard serves none.\n", stderr);
   if (rc == DW_OK && flag.wait) rc = await_completion(s->primary, r.parts.at[0].id);
   return rc ? cli_result(c, rc) : report(c, s->primary, r.parts.at[0].id);
 }

@@ -99,10 +99,15 @@ static int find_missed(const struct deployment *d, const struct deployed_shard *
   if (!is_older && (rc = request_parts(s->primary, "DW.SHARD ARCHIVED", &k->theirs)) == DW_OK) rc = add_missed(k);
   if (rc == DW_OK && !k->missed.len)
     fprintf(stderr,
-            "No serving shard can be asked for later erasures. If the original of shard %s has erased keys since this "
-            "cluster was restored or copied, restore it again.\n",
+            "No serving shard can be asked for later erasures. If shard %s has erased keys since this cluster was "
+            "restored or copied, and this node's archive lacks that erasure, restore it again.\n",
             s->entry.name);
   return rc;
+}
+
+static int by_time(const void *x, const void *y) {
+  const struct missed_part *a = x, *b = y;
+  return (a->part.requested_ms > b->part.requested_ms) - (a->part.requested_ms < b->part.requested_ms);
 }
 
 static void print_missed(const struct missed_part *m, const char *node) {
@@ -110,7 +115,9 @@ static void print_missed(const struct missed_part *m, const char *node) {
   char id[2 * sizeof(struct hash128) + 1];
   hash128_hex(&p->id, id);
   if (!m->holder) {
-    fprintf(stderr, "  %s, in the archive of the original cluster\n", id);
+    fprintf(stderr,
+            "  %s, in the archive. The original cluster has made it, or one that has taken over from the original.\n",
+            id);
     return;
   }
   fprintf(stderr, "  %s, of a %s, requested %s\n", id, p->prefix_len ? "prefix" : "key",
@@ -150,6 +157,7 @@ int shard_check_erasures(const struct cli_call *c, const struct deployment *d, c
     cli_wrong(c->name, "%sthe cluster at %s has missed %zu erasure%s, so it could bring erased keys back%s:",
               refuses ? "" : "warning: ", s->primary, count, count == 1 ? "" : "s",
               refuses ? "; nothing was changed" : "");
+  if (count) qsort(k.missed.data, count, sizeof(struct missed_part), by_time);
   for (size_t i = 0; i < count; i++) print_missed((const struct missed_part *)(void *)k.missed.data + i, s->primary);
   if (count && refuses) print_remedies();
   buf_free(&k.own);

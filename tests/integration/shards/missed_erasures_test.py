@@ -4,6 +4,7 @@
 import datetime
 import json
 import pathlib
+import re
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
@@ -91,6 +92,10 @@ def two_shards(processes):
     return shards, a, b
 
 
+def has_archived_departure(name, cluster_id):
+    return any(pathlib.Path(f"archive-{name}", cluster_id, "erasures").glob("*" + b"removed.".hex()))
+
+
 def restore_latest(shards, old, name):
     old.primary.await_archived()
     return restore(shards, old, name)
@@ -167,11 +172,14 @@ def the_refusal_lists_the_erasures_of_all_shards_once(processes):
     (c,) = shards.start("c")
     stale = restore_latest(shards, b, "stale")
     b.primary.kill()
-    tags = [f"{number:012x}" for number in range(13)]
+    tags = [f"{number:012x}" for number in reversed(range(13))]
     for one, own_tags in (a, tags[:-1]), (c, tags[-2:]):
         for tag in own_tags:
             one.call("DW.ERASE", "KEY", tag, "SHARD", tag)
-    says(shard("confirm", stale, code=1), "has missed 13 erasures", *(f"{tag}, of a key" for tag in tags))
+    refusal = shard("confirm", stale, code=1)
+    says(refusal, "has missed 13 erasures", *(f"{tag}, of a key" for tag in tags))
+    times = re.findall(r"requested (\S+)", refusal)
+    assert times == sorted(times), refusal
 
 
 @clock.controlled()
@@ -199,7 +207,7 @@ def a_missed_part_is_erased_on_its_shard_only(processes):
     shard("confirm", stale.address)
     assert (a.call("GET", f"u:{LOW}"), stale.call("GET", f"u:{HIGH}")) == ("new", None)
 
-    await_("the departure", lambda: list(pathlib.Path("archive-b", stale.status()["cluster_id"], "erasures").glob("*" + b"removed.".hex())))
+    await_("the departure", lambda: has_archived_departure("b", stale.status()["cluster_id"]))
     again = Node(processes, "again")
     dabbawal("restore", shards.archive_url("b"), again.dir, *original, "--successors", stale.status()["cluster_id"])
     shard("leave", again.start().address, "--force")
@@ -232,7 +240,61 @@ def all_shards_were_restored_before_an_erasure(processes):
     for old, one in zip((a, b), new, strict=True):
         old.primary.kill()
         one.primary.restart("--archive", shards.archive_url(one.name))
-    says(shard("confirm", *new, code=1), "has missed 1 erasure,", "in the archive of the original")
+    says(shard("confirm", *new, code=1), "has missed 1 erasure,", "in the archive")
+
+
+def start_restored(shards, old, name, *options):
+    """The restored cluster uses the archive of its original."""
+    new = restore(shards, old, name, *options)
+    new.primary.restart("--archive", shards.archive_url(old.name), "--archive-interval", "100ms")
+    return new
+
+
+def another_restore_of_all_shards_has_erased_a_key(processes):
+    shards, a, b = two_shards(processes)
+    b.call("SET", HIGH, "secret")
+    dabbawal("erase", a.addresses, "before all restores", "--wait")
+    ids = {}
+    for one in a, b:
+        one.primary.await_archived()
+        ids[one.name] = "--cluster", one.primary.status()["cluster_id"]
+        one.primary.kill()
+    first, stale = ([start_restored(shards, one, f"{kind}-{one.name}", *ids[one.name]) for one in (a, b)] for kind in ("first", "stale"))
+    shard("confirm", *first)
+    dabbawal("erase", first[0].addresses, HIGH, "--wait")
+    successors = {one.name: one.primary.status()["cluster_id"] for one in first}
+    for one in first:
+        await_("the departure", lambda one=one: has_archived_departure(one.name, successors[one.name]))
+        one.primary.kill()
+    says(shard("confirm", *stale, code=1), "has missed 1 erasure,", "in the archive")
+
+    dry_run = "restore", shards.archive_url("b"), "--dry-run", *ids["b"]
+    says(dabbawal(*dry_run), f"cluster {successors['b']} has recorded", "--successors")
+    says(dabbawal(*dry_run, "--successors", successors["a"], code=2), f"--successors names cluster {successors['a']}")
+    new = [start_restored(shards, one, f"new-{one.name}", *ids[one.name], "--successors", successors[one.name]) for one in (a, b)]
+    shard("confirm", *new)
+    assert new[1].call("GET", HIGH) is None
+
+
+def a_late_part_belongs_to_its_erasure(processes):
+    shards, a, b = two_shards(processes)
+    a.call("SET", LOW, "secret")
+    before = a.primary.await_archived()
+    stale = restore_latest(shards, b, "stale")
+    erased = json.loads(tool("erase", a.addresses, LOW, "--wait", "--json").stdout)
+    a.call("SET", LOW, "new")
+    after = a.primary.await_archived()
+    b.primary.kill()
+    says(dabbawal("erase", stale.addresses, LOW, "--part", erased["shards"][0]["id"], "--from", a.addresses, "--wait"), "not counted")
+    shard("confirm", stale)
+    (late,) = json.loads(stale.call("DW.ERASE", "LIST"))
+    says(dabbawal("erasure", "status", a.addresses, erased["id"]), f"{late['id']}  complete on shard b")
+    says(dabbawal("erasure", "status", a.addresses, f"b={'0' * 32}", code=1), "shard b has no part of this erasure")
+
+    a.call("DEL", LOW)
+    for point, value in (before, None), (after, "new"):
+        tool("restore", shards.archive_url("a"), "--to-lsn", point, "--keys", LOW, "--into", a.addresses, "--temp", ".")
+        assert a.call("GET", LOW) == value
 
 
 def kept_keys_count_although_the_slots_have_moved(processes):
@@ -274,4 +336,5 @@ play(a_missed_erasure_prevents_a_confirmation, another_part_does_not_hide_a_miss
      an_erasure_outlasts_the_shard_that_has_made_it, a_copy_does_not_count_twice, the_refusal_lists_the_erasures_of_all_shards_once,
      a_missed_part_is_erased_on_its_shard_only, a_shard_that_claims_its_slots_has_missed_nothing, all_shards_were_restored_before_an_erasure,
      kept_keys_count_although_the_slots_have_moved, a_restore_says_that_a_frozen_time_selects_too_much,
-     a_copy_of_a_failed_erasure_does_not_count_once_it_is_repeated)
+     a_copy_of_a_failed_erasure_does_not_count_once_it_is_repeated, another_restore_of_all_shards_has_erased_a_key,
+     a_late_part_belongs_to_its_erasure)

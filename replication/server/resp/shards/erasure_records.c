@@ -9,7 +9,7 @@
 #include "engine/erasure/interface/inherited.h"
 #include "engine/erasure/interface/parts.h"
 #include "engine/shard/shard.h"
-#include "replication/archive/log/archive_erasures.h"
+#include "replication/archive/log/removed_shards.h"
 #include "replication/util/json.h"
 
 static bool add_part(cJSON *list, const struct part_record *p) {
@@ -24,7 +24,6 @@ static bool add_part(cJSON *list, const struct part_record *p) {
 /* Frees the parts. */
 static int reply_parts(struct admin_call *call, struct buf *parts, int rc) {
   cJSON *out = cJSON_CreateArray();
-  parts_drop_duplicates(parts);
   for (size_t i = 0; rc == DW_OK && i < parts_count(parts); i++)
     if (!add_part(out, parts_at(parts, i))) rc = dw_fail_nomem(sizeof *out);
   buf_free(parts);
@@ -32,26 +31,35 @@ static int reply_parts(struct admin_call *call, struct buf *parts, int rc) {
 }
 
 int erasure_records_list_parts(struct admin_call *call) {
-  struct erasure_set set = {0};
-  struct buf parts = {0};
-  int rc = erasures_changed(call->e, NULL, &(dw_lsn){0}, &set);
-  if (rc == DW_OK) rc = erasures_inherited(call->e, &set);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
-    const struct part_record p = part_of(erasure_set_at(&set, i));
-    if (erasure_is_part(erasure_set_at(&set, i))) rc = buf_append(&parts, &p, sizeof p);
-  }
-  buf_free(&set.bytes);
+  struct buf parts = {};
+  const int rc = erasures_parts(call->e, &parts);
   return reply_parts(call, &parts, rc);
 }
 
-/* Until DW.SHARD REPLACE, the map of a restored cluster names the cluster that it was restored from. */
-static int list_archive_of_original(dw_engine *e, struct buf *names) {
+struct archive_search {
+  struct bucket *bucket;
+  struct buf *names;
+};
+
+static int list_erasures_of(void *arg, const struct hash128 *cluster) {
+  const struct archive_search *search = arg;
+  return archive_erasures_list(search->bucket, cluster, search->names);
+}
+
+/* Lists the erasures of the original cluster, and of those that have taken over from it. Until DW.SHARD REPLACE, the
+ * map of a restored cluster names the original. */
+static int list_archive(dw_engine *e, struct buf *names) {
   const char *url = engine_options(e)->archive;
   struct bucket *bucket = NULL;
   struct shard_map *map = shard_map_create();
   int rc = map ? shard_map_read(e, map) : DW_NO_MEMORY;
   if (rc == DW_OK && url && map->count) rc = bucket_open(engine_env(e), url, &bucket);
-  if (rc == DW_OK && bucket) rc = archive_erasures_list(bucket, &map->shards[map->self].history.cluster_id, names);
+  if (rc == DW_OK && bucket) {
+    const struct hash128 *original = &map->shards[map->self].history.cluster_id;
+    rc = archive_erasures_list(bucket, original, names);
+    if (rc == DW_OK)
+      rc = removed_shard_each_successor(bucket, original, list_erasures_of, &(struct archive_search){bucket, names});
+  }
   bucket_close(bucket);
   free(map);
   return rc;
@@ -60,7 +68,7 @@ static int list_archive_of_original(dw_engine *e, struct buf *names) {
 int erasure_records_list_archived(struct admin_call *call) {
   struct erasure_set own = {0};
   struct buf names = {0}, parts = {0};
-  int rc = list_archive_of_original(call->e, &names);
+  int rc = list_archive(call->e, &names);
   if (rc == DW_OK) rc = erasures_changed(call->e, NULL, &(dw_lsn){0}, &own);
   erasure_set_sort_by_id(&own);
   const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
@@ -69,6 +77,7 @@ int erasure_records_list_archived(struct admin_call *call) {
       rc = buf_append(&parts, &(struct part_record){.id = name->id}, sizeof(struct part_record));
   buf_free(&own.bytes);
   buf_free(&names);
+  parts_drop_duplicates(&parts);
   return reply_parts(call, &parts, rc);
 }
 

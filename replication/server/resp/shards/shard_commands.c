@@ -239,7 +239,7 @@ static const struct subcommand subs[] = {
     {"notice", 3, STOPS_SLOTS, notice_command, "<map>", "Gives this node another shard's map. It learns new addresses, and stops serving if its shard was removed by force. The primaries of the other shards send it.", 0},
     {"serve", 2, CHANGES_SLOTS, serve_command, "", "Ends this node's wait for the other shards.", 0},
     {"parts", 2, PERM_MONITOR, parts_command, "", "Returns a short form of the erasures that this shard has made or inherited, as JSON. `dabbawal shard confirm` compares these.", 0},
-    {"archived", 2, PERM_MONITOR, archived_command, "", "Like PARTS, but returns the ids of the erasures that this restored cluster lacks, and that its original has stored in this node's archive.", 0},
+    {"archived", 2, PERM_MONITOR, archived_command, "", "Like PARTS, but returns the ids of the erasures that this restored cluster lacks, and that its original or a successor has stored in this node's archive.", 0},
     {"records", 2, PERM_ADMIN | PERM_READ | EVERY_KEY, records_command, "", "Returns the records of erasures that a move would pass on, in binary form. Their reader can test whether a key was erased.", 0},
     {"inherit", 3, CHANGES_SLOTS, inherit_command, "<records>", "Stores another shard's RECORDS, as a move does. It erases nothing. Send it before CLAIM.", 0},
     {"init", -4, CHANGES_SLOTS, change_command, "<name> <host:port>[,<host:port> ...] [USER <user>] [CREDENTIALS <name>]", "Makes this cluster the first shard, with all slots. The addresses are its own Redis ports. USER and CREDENTIALS are as in LOGIN.", 0},
