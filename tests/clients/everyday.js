@@ -6,7 +6,6 @@ const { once } = require('node:events');
 const { setTimeout: pause } = require('node:timers/promises');
 const { default: KeyvRedis } = require('@keyv/redis');
 const { createCache } = require('cache-manager');
-const { RedisStore: SessionStore } = require('connect-redis');
 const express = require('express');
 const { rateLimit } = require('express-rate-limit');
 const session = require('express-session');
@@ -45,6 +44,7 @@ function newKeyv(namespace) {
 }
 
 async function* sessions() {
+  const { RedisStore: SessionStore } = await import('connect-redis');
   const store = new SessionStore({ client: nodeRedis });
   const app = express().use(session({ store, secret: 'of the test', resave: false, saveUninitialized: false }));
   app.get('/click', (req, res) => res.json((req.session.clicks = (req.session.clicks ?? 0) + 1)));

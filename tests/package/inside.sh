@@ -209,6 +209,7 @@ FetchContent_MakeAvailable(dabbawal)
 add_executable(example example.c)
 target_link_libraries(example PRIVATE dabbawal::dabbawal)
 CMAKE
+  export PATH=$PATH:/opt/cmake/bin CC=clang-22 CXX=clang++-22
   export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_DIR=/root/ccache CCACHE_MAXSIZE=100M CCACHE_DEPEND=1
   cmake -G Ninja -B b -DCMAKE_BUILD_TYPE=None >/tmp/cmake 2>&1 || { cat /tmp/cmake && false; } # not optimised: a third of the time
   cmake --build b --target example --parallel 2 >/tmp/cmake || { tail -n 30 /tmp/cmake && false; }

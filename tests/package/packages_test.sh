@@ -93,13 +93,14 @@ play a_purge_keeps_the_data
 
 install './libdabbawal0_*.deb' './libdabbawal-dev_*.deb' './libdabbawal-server0_*.deb' './libdabbawal-server-dev_*.deb' gcc libc6-dev pkg-config
 play the_readme_embeds_the_packaged_library
-if [ -e "$source/.git" ]; then
+if [ -e "$source/.git" ] && [ -d "$source/build/peers/cmake" ]; then
   git clone --quiet --bare --depth 1 "file://$source" "$dir/empty/root/root/dabbawal.git"
-  install g++ cmake ninja-build git librocksdb-dev libssl-dev ccache
+  cp -a "$source/build/peers/cmake" "$dir/empty/root/opt/cmake" # Debian 12's CMake and GCC are too old
+  install clang-22 ninja-build git librocksdb-dev libssl-dev ccache
   kept=$(python3 -B "$source/tests/support/cache.py" packaged-ccache)
   [ -z "$kept" ] || flock "$kept" rsync -a "$kept/" "$dir/empty/root/root/ccache/"
   play the_readme_embeds_it_from_a_git_url_with_cmake
   [ -z "$kept" ] || flock "$kept" rsync -a --delete "$dir/empty/root/root/ccache/" "$kept/"
 else
-  echo "skipped: embedding from a git URL: this copy is not a git checkout"
+  echo "skipped: embedding from a git URL: it needs a git checkout, and the CMake that ./dw setup full installs"
 fi

@@ -12,7 +12,7 @@ conda=$(command -v micromamba || command -v mamba || command -v conda) || {
 }
 rm -rf "$prefix"
 "$conda" create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge \
-  c-compiler cxx-compiler cmake ninja pkg-config rocksdb openssl zstd xxhash libuv libmicrohttpd libcurl expat zlib liblzma-devel liblzf libmd check
+  'gcc>=16' 'gxx>=16' 'cmake>=4.4' ninja pkg-config rocksdb openssl zstd xxhash libuv libmicrohttpd libcurl expat zlib liblzma-devel liblzf libmd check
 
 # conda-forge has neither libcsv nor cJSON. Copy the system's, so that no system directory gets onto the search paths.
 cp /usr/include/csv.h "$prefix/include/"

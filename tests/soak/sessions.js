@@ -2,7 +2,8 @@
 // Each line of the input is a method of the store with its arguments. Each line of the output is an outcome and a reply.
 const { readFileSync } = require('node:fs');
 const { createInterface } = require('node:readline');
-const { RedisStore } = require('connect-redis');
+// The package exports itself only to `import`, which does not search NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 const { createClient, ErrorReply } = require('redis');
 
 const [port, caFile, password, prefix] = process.argv.slice(2);
