@@ -3,7 +3,7 @@
 # Shared helpers live in tests/support/. scripts.cmake finds the test scripts, and runner/tiers.py chooses the quick tier.
 find_program(DW_PYTHON python3 HINTS /usr/bin) # the scripts import Debian's modules
 file(GLOB_RECURSE SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
-list(FILTER SUPPORT_SOURCES EXCLUDE REGEX "/(sanitizer_speed|tsan_close)\\.c$")
+list(FILTER SUPPORT_SOURCES EXCLUDE REGEX "/tsan_close\\.c$")
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
   target_link_libraries(dw_test_support PRIVATE dw_flags PkgConfig::OPENSSL)
@@ -12,12 +12,9 @@ if(SUPPORT_SOURCES)
   set_source_files_properties(support/models/failover_sim.c PROPERTIES COMPILE_OPTIONS "-fno-sanitize=all;-O2")
   set_source_files_properties(support/doc.c support/s3_servers.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 endif()
-if(DW_SANITIZE) # an object file, not a member of the archive: it has to take precedence over the sanitizer's library
-  add_library(dw_sanitizer_hooks OBJECT support/sanitizer_speed.c)
+if(DW_SANITIZE STREQUAL "thread") # an object file, not a member of the archive: it has to take precedence over the sanitizer's library
+  add_library(dw_sanitizer_hooks OBJECT support/tsan_close.c)
   target_link_libraries(dw_sanitizer_hooks PRIVATE dw_flags)
-endif()
-if(DW_SANITIZE STREQUAL "thread")
-  target_sources(dw_sanitizer_hooks PRIVATE support/tsan_close.c)
 endif()
 foreach(program dabbawal dabbawal-primary dabbawal-follower dabbawal-router)
   if(DW_SANITIZE STREQUAL "thread" AND TARGET ${program})
@@ -80,7 +77,7 @@ function(dw_test source)
   add_executable(${name} ${source})
   target_link_libraries(${name} PRIVATE dw_flags PkgConfig::CHECK dwclock)
   if(DW_SANITIZE)
-    target_link_libraries(${name} PRIVATE dw_sanitizer_hooks)
+    target_link_libraries(${name} PRIVATE $<TARGET_NAME_IF_EXISTS:dw_sanitizer_hooks>)
   endif()
   if(name MATCHES "^(resp_sentinel_client|replication_golden|engine_diverged|engine_collection_golden|engine_merge_rules)_test$") # a path in the flags: ccache knows no other checkout's
     target_compile_definitions(${name} PRIVATE DW_GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")

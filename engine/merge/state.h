@@ -95,9 +95,11 @@ struct merge_rows {
   size_t count, cap;
 };
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the first argument is declared */
 #define EACH_ROW(r, rows, of_kind)                                                                                     \
   for (struct merge_row *r = (rows)->at; r && r < (rows)->at + (rows)->count; r++)                                     \
     if (r->kind == (of_kind))
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 static inline struct slice row_prefix(const struct merge_row *r) {
   return (struct slice){r->prefix, r->prefix_n};

@@ -54,6 +54,7 @@ static bool take_option(const struct cli_call *c, int argc, char **argv, int *i)
     return cli_wrong(c->name, "%s: needs a value", f->name);
   const char *value = arg[n] ? arg + n + 1 : argv[++*i];
   /* Scripts override an earlier option with a later one. A refusal would break them, and adding up could grant more. */
+  /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): a flag that is not a switch has a value */
   if (!f->count && *f->value != f->preset && strcmp(*f->value, value) != 0)
     cli_wrong(c->name, "warning: %s was given more than once, and only its last value is used", f->name);
   const size_t at = f->count ? (*f->count)++ : 0;

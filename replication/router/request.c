@@ -128,7 +128,7 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
   } else if (q->effect != DISCARDS && q->effect != RESETS && q->effect != QUITS) {
     /* Only the reply to EXEC would tell whether tracking has changed. */
     if (q->effect == SETS_TRACKING) *q = (struct request){.route = TO_PINNED, .effect = NO_EFFECT, .level = q->level};
-    if (q->route == TO_PINNED && !(spec->flags & CMD_BAD_MULTI)) return;
+    if (q->route == TO_PINNED && spec && !(spec->flags & CMD_BAD_MULTI)) return;
     c->parsed.multi_writes |= q->attempts.changes;
     c->parsed.multi_scripts |= spec && traits_of(spec)->scripting;
     c->parsed.multi_messages += q->publishes;

@@ -27,7 +27,7 @@ SKIP = re.compile(r"^(?:skipped: (.*)|((?:lint: )?skipped[:,] .*|(?:failover: )?
 
 @functools.cache
 def fixed_addresses():
-    """The sanitizers of gcc 12 crash at random where the kernel randomizes addresses with more than 28 bits."""
+    """The sanitizers can crash at random where the kernel randomizes addresses with more than 28 bits."""
     with contextlib.suppress(OSError):
         if Path("/proc/sys/vm/mmap_rnd_bits").read_text().strip() == "28":
             return []

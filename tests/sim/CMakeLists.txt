@@ -8,7 +8,7 @@ add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
 set(sim_wraps -Wl,--wrap=request_wait,--wrap=pipeline_wait_moved,--wrap=thread_pool_schedule_at,--wrap=thread_pool_schedule) # for sim_task.c and sim_workers.c
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS} ${sim_wraps})
-if(DW_SANITIZE)
+if(TARGET dw_sanitizer_hooks)
   target_link_libraries(dw_sim PRIVATE dw_sanitizer_hooks)
 endif()
 

@@ -46,6 +46,7 @@ static inline size_t varint32_put(uint8_t *dst, uint32_t v) {
 }
 size_t varint32_get_long(const uint8_t *p, size_t avail, uint32_t *v); /* of any length; the next one asks it */
 static inline size_t varint32_get(const uint8_t *p, size_t avail, uint32_t *v) {
+  /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): p is NULL only if avail is 0 */
   if (avail == 0 || *p >= 0x80) return varint32_get_long(p, avail, v);
   *v = *p; /* most are that short */
   return 1;

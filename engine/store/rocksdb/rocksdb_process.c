@@ -67,6 +67,7 @@ static bool of_pool(const char *thread) {
   snprintf(path, sizeof path, "/proc/self/task/%s/comm", thread);
   FILE *f = fopen(path, "re");
   if (!f) return false;
+  /* NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): a file in /proc does not block */
   bool is = fgets(name, sizeof name, f) && strncmp(name, "rocksdb:", 8) == 0; /* RocksDB names them */
   fclose(f);
   return is;

@@ -149,7 +149,8 @@ int retention_plan_make(const struct retention_policy *rule, uint64_t now_ns, co
   }
   if (newest_ns < now_ns) now_ns = newest_ns;
   *plan = (struct retention_plan){.bases = calloc(bases->count + 1, sizeof *plan->bases)};
-  int rc = plan->bases ? keep_point_in_time(&k, UINT64_MAX, true) : dw_fail_nomem(bases->count);
+  if (!plan->bases) return dw_fail_nomem(bases->count);
+  int rc = keep_point_in_time(&k, UINT64_MAX, true);
   if (rc == DW_OK && rule->hours)
     rc = keep_since(&k, now_ns / HOUR_NS >= rule->hours ? now_ns - rule->hours * HOUR_NS : 0);
   if (rc == DW_OK) rc = keep_period_starts(&k, now_ns, rule->weeks, 'w');

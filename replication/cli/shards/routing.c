@@ -204,8 +204,8 @@ static int run_round(struct routing *r, struct unit *first, const struct unit *e
 /* Runs the units, and appends their replies in order. After an error, it stops before the first one that is missing. */
 static int finish_units(struct routing *r, struct buf *out) {
   if (!r->units.len) return DW_OK;
-  struct unit *first = (void *)r->units.data, *end = first + r->units.len / sizeof *first;
-  bool redirected, moved;
+  struct unit *first = (void *)r->units.data, *end = (void *)(r->units.data + r->units.len);
+  bool redirected, moved = false;
   int rc = run_round(r, first, end, &redirected);
   for (const uint64_t until_ms = monotonic_ms() + r->timeout_ms; rc == DW_OK && redirected;) {
     rc = monotonic_ms() < until_ms ? owners_refresh(r->node, r->timeout_ms, &r->owners, &moved)

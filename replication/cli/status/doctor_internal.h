@@ -5,6 +5,7 @@
 #include "replication/cli/status/doctor_checks.h"
 #include "replication/server/status/status_fields.h"
 
+/* NOLINTNEXTLINE(bugprone-macro-parentheses): the first argument is declared */
 #define EACH_NODE(n, d) for (const struct doctor_node *n = (d)->node; (n) < (d)->node + (d)->count; (n)++)
 
 void doctor_find_nodes(struct diagnosis *, const struct asked *, size_t count);

@@ -221,7 +221,7 @@ static inline struct cmd cmd_unwrap(struct cmd cmd, const struct cmd_spec *spec)
   }
 #define COMMAND_LIST(variable, specs)                                                                                  \
   extern const struct command_list variable;                                                                           \
-  const struct command_list variable = {specs, sizeof specs / sizeof *specs}
+  const struct command_list variable = {specs, sizeof(specs) / sizeof *(specs)}
 
 /* Shared handlers (commands/help.c). cmd_container runs the named subcommand, and reply_ok only answers +OK. */
 enum handled cmd_container(struct conn *, const struct cmd *);

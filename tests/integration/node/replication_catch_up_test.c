@@ -140,7 +140,7 @@ START_TEST(a_damaged_object_is_named_and_a_checkpoint_taken) {
 }
 
 START_TEST(an_archive_that_is_away_does_not_keep_it_from_a_checkpoint) {
-  char nowhere[420];
+  static char nowhere[420];
   snprintf(nowhere, sizeof nowhere, "file://%s/not/mounted", c.root);
   away->opt.archive = nowhere;
   write_until_trimmed(p, 0);

@@ -316,9 +316,11 @@ bool model_may_be_gone(struct linked_world *, unsigned item, write_set has, cons
 /* Returns true if a write has ended the put without having seen a change of its TTL. */
 bool model_ttl_was_missed(struct linked_world *, unsigned item, const struct model_write *put);
 #define WRITE_BIT(w, item, x) ((write_set)1 << ((x) - (w)->writes[item]))
+/* NOLINTBEGIN(bugprone-macro-parentheses): the first argument is declared */
 #define EACH_WRITE(x, w, item, set)                                                                                    \
   for (struct model_write *x = (w)->writes[item]; x < (w)->writes[item] + (w)->writes_n[item]; x++)                    \
     if ((set) >> (x - (w)->writes[item]) & 1)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* sim_links_check.c */
 void check_cluster(struct cluster *);

@@ -192,7 +192,7 @@ START_TEST(a_follower_that_restarts_without_a_primary_keeps_counting_time) {
   passed_ms += 5000;
   expect("short", NULL);
   close_engine();
-  rewind(f);
+  ck_assert_int_eq(fseek(f, 0, SEEK_SET), 0);
   if (_i) ck_assert_uint_eq(fwrite(before, 1, n, f), n);
   fclose(f);
   passed_ms += 1000;
