@@ -53,10 +53,8 @@ static struct timespec timespec_of(int64_t ns) {
   return (struct timespec){ns / NS_PER_S, ns % NS_PER_S};
 }
 
-static int real_gettime(clockid_t clock, struct timespec *now) {
-  FIND_REAL(clock_gettime);
-  return real(clock, now);
-}
+/* glibc's other name for clock_gettime. ASan's allocator reads the clock, so this must not need dlsym, which frees. */
+int real_gettime(clockid_t clock, struct timespec *now) __asm__("__clock_gettime");
 
 static int64_t real_ns(clockid_t clock) {
   struct timespec now;
