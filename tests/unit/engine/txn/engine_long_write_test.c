@@ -224,6 +224,7 @@ START_TEST(it_reads_a_write_that_was_not_applied_at_its_start) {
   AWAIT("its lock", has_lock((char[]){"a"}));
   acks(e, at(e).tail.lsn, 0);
   OK(finish(&w));
+  AWAIT("the earlier write", earlier == DW_OK);
   expect("a", "1w");
 }
 END_TEST
