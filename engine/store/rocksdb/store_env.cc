@@ -15,7 +15,7 @@
 #include "engine/store/rocksdb/call_order.hpp"
 #include "engine/store/rocksdb/encrypted_file_system.hpp"
 
-#ifdef __GLIBCXX__
+#if _GLIBCXX_RELEASE >= 13
 /* Debian 12's libstdc++ lacks this function, and the packages have to run there. */
 template void std::string::_M_replace_cold(char *, size_type, const char *, size_type, size_type);
 #endif
