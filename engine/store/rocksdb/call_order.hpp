@@ -5,6 +5,9 @@
 
 #ifdef __SANITIZE_THREAD__
 #include <sanitizer/tsan_interface.h>
+#include <string>
+/* C++23 would compile the functions of std::string into our files, and RocksDB would call those checked copies. */
+extern template class std::basic_string<char>;
 extern "C" void AnnotateIgnoreWritesBegin(const char *file, int line);
 extern "C" void AnnotateIgnoreWritesEnd(const char *file, int line);
 #else
