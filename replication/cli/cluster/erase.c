@@ -233,28 +233,30 @@ static const char *state_of_all(const cJSON *r) {
   return "complete";
 }
 
-/* A shard that has made up for a missed erasure has a part with the same tag, but another id. The tag is in the
- * second half of an id. */
-static int ask_status_of_part(const struct deployed_shard *s, const char *id, cJSON **status) {
+/* Returns the erasure with this id, or else one with its tag, which is in the second half of an id. */
+static const cJSON *find_part(const cJSON *list, const char *id) {
   struct part_record wanted = {};
-  const char *found = NULL;
-  const cJSON *one;
-  cJSON *all;
-  int rc = ask(s->primary, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
-  if (rc) return dw_fail_prefix(rc, "shard %s", s->entry.name);
   const bool is_tagged = archive_name_hash(&(const char *){id}, '\0', &wanted.id) && part_is_tagged(&wanted);
-  cJSON_ArrayForEach(one, all) {
+  const size_t half = strlen(id) / 2;
+  const cJSON *one, *found = NULL;
+  cJSON_ArrayForEach(one, list) {
     const char *other = field_text(one, "id");
-    if (strlen(other) != strlen(id)) continue;
-    const size_t half = strlen(id) / 2;
-    if (strcmp(other, id) == 0 || (!found && is_tagged && strcmp(other + half, id + half) == 0)) found = other;
+    if (strcmp(other, id) == 0) return one;
+    if (is_tagged && strlen(other) == strlen(id) && strcmp(other + half, id + half) == 0) found = one;
   }
-  if (!found)
-    rc = dw_fail(DW_NOT_FOUND,
-                 "shard %s has no part of this erasure, so it may hold the keys. Check the id, or erase again",
-                 s->entry.name);
-  else if ((rc = ask_status(s->primary, found, status)) != DW_OK)
-    rc = dw_fail_prefix(rc, "shard %s", s->entry.name);
+  return found;
+}
+
+/* A shard that has made up for a missed erasure has a part with the same tag, but another id. */
+static int ask_status_of_part(const char *node, const char *id, cJSON **status) {
+  cJSON *all;
+  if (ask_status(node, id, status) == DW_OK) return DW_OK;
+  int rc = ask(node, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
+  if (rc) return rc;
+  const cJSON *part = find_part(all, id);
+  rc = part ? ask_status(node, field_text(part, "id"), status)
+            : dw_fail(DW_NOT_FOUND,
+                      "it has no part of this erasure, so it may hold the keys. Check the id, or erase again");
   cJSON_Delete(all);
   return rc;
 }
@@ -266,8 +268,8 @@ static int add_shard(cJSON *r, const struct deployed_shard *s, const struct eras
     one = json_append_object(cJSON_GetObjectItem(r, list));
     return json_text(one, "shard", s->entry.name) ? DW_OK : dw_fail_nomem(sizeof *one);
   }
-  const int rc = ask_status_of_part(s, part->id, &one);
-  if (rc) return rc;
+  const int rc = ask_status_of_part(s->primary, part->id, &one);
+  if (rc) return dw_fail_prefix(rc, "shard %s", s->entry.name);
   (void)cJSON_AddItemToArray(cJSON_GetObjectItem(r, list), one);
   return DW_OK;
 }

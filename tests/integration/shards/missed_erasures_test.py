@@ -289,7 +289,7 @@ def a_late_part_belongs_to_its_erasure(processes):
     shard("confirm", stale)
     (late,) = json.loads(stale.call("DW.ERASE", "LIST"))
     says(dabbawal("erasure", "status", a.addresses, erased["id"]), f"{late['id']}  complete on shard b")
-    says(dabbawal("erasure", "status", a.addresses, f"b={'0' * 32}", code=1), "shard b has no part of this erasure")
+    says(dabbawal("erasure", "status", a.addresses, f"b={'0' * 32}", code=1), "shard b: it has no part of this erasure")
 
     a.call("DEL", LOW)
     for point, value in (before, None), (after, "new"):
