@@ -64,9 +64,9 @@ ONE_AT_A_TIME = """
 UNLINK, RELINK = "DW.MERGE UNLINK both:", "DW.MERGE RELINK both:"
 MIGRATION = "DW.MIGRATION BEGIN $empty a|MULTI; DW.REPLAY a b; SET k v; EXEC|DW.MIGRATION END b c"
 SHARDING = "DW.SHARD INIT a $unused|DW.SHARD LOGIN USER ann|DW.SLOTS SETTLE b|DW.SHARD REPLACE $unused|DW.SHARD LEAVE FORCE"
-# These have the same handler as those above. They need a confirmed shard, and each forced promotion ends that.
+# These report their outcomes as those above do. They need a confirmed shard, and each forced promotion ends that.
 LIKE_SHARDING = "DW.SHARD JOIN|DW.SHARD PLAN|DW.SHARD CANCEL|DW.SHARD REMOVE|DW.SHARD LEARN|DW.SHARD CONFIRM|DW.SHARD CLAIM"
-LIKE_SHARDING += "|DW.SLOTS FREEZE|DW.SLOTS RELEASE"
+LIKE_SHARDING += "|DW.SHARD INHERIT|DW.SLOTS FREEZE|DW.SLOTS RELEASE"
 FLUSHES = "FLUSHDB|FLUSHALL"
 USER_CHANGES, FIRST_USER = "ACL SETUSER ann on|ACL DELUSER ann", ["ACL", "SETUSER", "default", "on", ">secret", "+@all", "~*"]
 UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does these only once
@@ -74,7 +74,7 @@ UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does th
 # These commands write nothing to the log for which they wait. Every other DW and ACL command needs a sample above.
 NO_COMMIT = re.compile(r"""dw\.(lsn|routed|group|read|readpoint|mode|bulk|status|checksum|booked|wait|token|prepared|promote|follow|forget|rejoin|diverged
     |anchors|backup|declarecopy|hold|compliance|digest|erased|erasuremark|shares|relay|served|config\|.*|drill\|.*)|acl\|(whoami|users|getuser|dryrun|cat|log)
-    |.*\|(list|show|state|status|reads|check|open|read|close|consumers|pull|map|poll|notice|serve|help)""", re.VERBOSE)
+    |.*\|(list|show|state|status|reads|check|open|read|close|consumers|pull|map|poll|notice|serve|parts|archived|records|help)""", re.VERBOSE)
 
 
 def samples(text):
