@@ -90,7 +90,7 @@ enum cmd_flags {
 
 /* Who may run a command. The user needs all of the PERM_* bits that the table names, on each of the command's keys.
  * The first three values below can be used instead. A command with the value 0 is refused to everyone. */
-enum cmd_permissions {
+enum {
   ANYBODY = 1 << 8,  /* allowed even before login */
   ANY_USER = 1 << 9, /* any user who has logged in; subcommands state their own requirements */
   READ_OR_WRITE = 1 << 10,
