@@ -13,6 +13,9 @@ function(dw_cpp_test name)
   add_executable(${name} ${name}.cpp)
   set_target_properties(${name} PROPERTIES CXX_STANDARD 17 CXX_STANDARD_REQUIRED ON CXX_EXTENSIONS OFF)
   target_link_libraries(${name} PRIVATE dw_flags ${ARGN} $<TARGET_NAME_IF_EXISTS:dw_sanitizer_hooks>)
+  if(DW_SANITIZE STREQUAL "thread") # gold would still export what a library refers to
+    target_link_options(${name} PRIVATE -fuse-ld=bfd LINKER:--version-script=${CMAKE_CURRENT_SOURCE_DIR}/local_templates.map)
+  endif()
   # Optimizing the templates takes far longer than the test runs. _FORTIFY_SOURCE needs at least -Og.
   set_source_files_properties(${name}.cpp PROPERTIES COMPILE_OPTIONS $<IF:$<BOOL:${DW_SANITIZE}>,-O0,-Og>)
   add_test(NAME bindings.${name} COMMAND ${name})
