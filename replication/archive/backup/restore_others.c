@@ -325,7 +325,9 @@ static int choose_or_report(struct survey *s, struct cluster *c, struct buf *una
   const bool has_all_parts = c->is_member && has_purged_since(s);
   /* Only the clocks show that an erasure follows the data of a cluster that has returned, so this leaves a margin. */
   const uint64_t first_ms = !is_back ? 0 : has_all_parts ? s->point_ms : s->all->end_ms + SAME_EVENT_MS;
-  const bool is_empty = c->is_member && shard_map_slots(s->map, SLOT_FOREIGN, NULL) == SLOT_COUNT;
+  const unsigned empty_slots =
+      shard_map_slots(s->map, SLOT_FOREIGN, NULL) + shard_map_slots(s->map, SLOT_GARBAGE, NULL);
+  const bool is_empty = c->is_member && empty_slots == SLOT_COUNT;
   struct buf parts = {0}, if_successor = {0};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&c->archived.records); i++) {

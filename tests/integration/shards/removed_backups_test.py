@@ -299,9 +299,10 @@ def a_shard_without_slots_has_missed_nothing(processes):
     a, _ = shards.pair()
     shards.erase(a, "erased")
     c = shards.cluster("c")
+    before = c.primary.await_archived()
     dabbawal("shard", "add", a.addresses, "c", c.addresses)
-    c.await_status("the cleanup", lambda status: not status["garbage_slots"])
-    assert shards.restored(c, c.primary.await_archived()) == [None] * 3
+    for lsn in before + 1, before + 2:  # it joins, and then it ends its cleanup
+        assert shards.restored(c, c.primary.await_archived(lsn)) == [None] * 3
 
 
 @clock.controlled()
