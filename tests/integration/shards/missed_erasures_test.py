@@ -240,7 +240,7 @@ def all_shards_were_restored_before_an_erasure(processes):
     for old, one in zip((a, b), new, strict=True):
         old.primary.kill()
         one.primary.restart("--archive", shards.archive_url(one.name))
-    says(shard("confirm", *new, code=1), "has missed 1 erasure,", "in the archive")
+    says(shard("confirm", *new, code=1), "has missed 1 erasure,", "in the archive. The original cluster has made it")
 
 
 def start_restored(shards, old, name, *options):
@@ -266,7 +266,7 @@ def another_restore_of_all_shards_has_erased_a_key(processes):
     for one in first:
         await_("the departure", lambda one=one: has_archived_departure(one.name, successors[one.name]))
         one.primary.kill()
-    says(shard("confirm", *stale, code=1), "has missed 1 erasure,", "in the archive")
+    says(shard("confirm", *stale, code=1), "has missed 1 erasure,", "in the archive. The original cluster has made it")
 
     dry_run = "restore", shards.archive_url("b"), "--dry-run", *ids["b"]
     says(dabbawal(*dry_run), f"cluster {successors['b']} has recorded", "--successors")
