@@ -501,6 +501,7 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
     while ((rc = carry_out(&r, dir)) && r.base_bad && r.plan.base && !opt->prove && take_another_base(&r)) continue;
   say_faults(&r);
   if (!opt->prove) rc = nearest_add_to_error(&r.catalog, &r.bases, &opt->target, rc);
+  if (rc == DW_OK && opt->dry_run) rc = restore_others_preview(bucket, opt);
   key_ring_close(r.keys);
   restore_plan_free(&r.plan);
   catalog_free(&r.catalog);

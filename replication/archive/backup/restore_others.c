@@ -51,13 +51,13 @@ struct survey {
 #define EACH_CLUSTER(c, s) for (struct cluster * (c) = (s)->all; (c) < (s)->all + (s)->count; (c)++)
 #define EACH_OTHER(c, s) for (struct cluster * (c) = (s)->all + 1; (c) < (s)->all + (s)->count; (c)++)
 
-__attribute__((format(printf, 2, 3))) static void say(const struct survey *s, const char *fmt, ...) {
+__attribute__((format(printf, 2, 3))) static void say(const struct restore_options *opt, const char *fmt, ...) {
   char line[1200 + BUCKET_URL_MAX];
   va_list ap;
   va_start(ap, fmt);
   vsnprintf(line, sizeof line, fmt, ap);
   va_end(ap);
-  if (s->opt->say) s->opt->say(s->opt->arg, line);
+  if (opt->say) opt->say(opt->arg, line);
 }
 
 /* ---- reading --------------------------------------------------------------------------------------- */
@@ -133,7 +133,7 @@ static int read_cluster(struct survey *s, struct cluster *c) {
     c->is_known |= !entry->is_removed && hash128_eq(&entry->history.cluster_id, &a->id);
   hash128_hex(&a->id, id);
   if (c->is_unread && c != s->all && (lists_own_departure(s, c) || (c->is_known && lists_any(c, is_ordinary))))
-    say(s, "warning: cannot read the erasures of the shard with cluster id %s, so erased keys may be back: %s", id,
+    say(s->opt, "warning: cannot read the erasures of the shard with cluster id %s, so erased keys may be back: %s", id,
         dw_error_keep().text);
   c->is_member =
       c->is_known || has_record_of_deployment(s, c) || archived_cluster_lists_departure(&s->all->archived, &a->id);
@@ -144,41 +144,56 @@ static int read_cluster(struct survey *s, struct cluster *c) {
 
 /* ---- copies for tests ------------------------------------------------------------------------------ */
 
+/* Calls `visit`, which may be NULL, for each id in the list until it fails. */
+static int each_named(const char *list, int (*visit)(void *arg, const struct hash128 *cluster), void *arg) {
+  int rc = DW_OK;
+  for (bool has_more = list && strcmp(list, "none") != 0; rc == DW_OK && has_more;) {
+    struct hash128 id;
+    has_more = strchr(list, ',') != NULL;
+    if (!archive_name_hash(&list, has_more ? ',' : '\0', &id))
+      return dw_fail(DW_INVALID, "the successors must be full cluster ids, separated by commas, or the word none");
+    if (visit) rc = visit(arg, &id);
+  }
+  return rc;
+}
+
 int restore_check_successors(const char *list) {
-  struct hash128 id;
-  if (!list || strcmp(list, "none") == 0) return DW_OK;
-  for (const char *next = list; archive_name_hash(&next, ',', &id);) list = next;
-  if (archive_name_hash(&list, '\0', &id)) return DW_OK;
-  return dw_fail(DW_INVALID, "the successors must be full cluster ids, separated by commas, or the word none");
+  return each_named(list, NULL, NULL);
+}
+
+struct preview {
+  struct bucket *bucket;
+  const struct restore_options *opt;
+};
+
+static int check_successor(void *arg, const struct hash128 *cluster) {
+  const struct preview *p = arg;
+  char id[ID_DIGITS + 1];
+  if (removed_shard_find(p->bucket, cluster, &p->opt->cluster) != DW_NOT_FOUND) return DW_OK;
+  hash128_hex(cluster, id);
+  return dw_fail(DW_CONFLICT,
+                 "--successors names cluster %s, which has not recorded the removal or replacement of this shard in "
+                 "this archive",
+                 id);
 }
 
 static int announce_successor(void *arg, const struct hash128 *cluster) {
-  const struct restore_options *opt = arg;
-  char id[ID_DIGITS + 1], line[256];
+  const struct preview *p = arg;
+  char id[ID_DIGITS + 1];
   hash128_hex(cluster, id);
-  snprintf(line, sizeof line,
-           "cluster %s has recorded the removal or replacement of this shard. The restore may apply its erasures, or "
-           "ask for --successors; a dry run does not check that",
-           id);
-  if (opt->say) opt->say(opt->arg, line);
+  say(p->opt,
+      "cluster %s has recorded the removal or replacement of this shard. The restore may apply its erasures, or ask "
+      "for --successors; a dry run does not check that",
+      id);
   return DW_OK;
 }
 
 int restore_others_preview(struct bucket *bucket, const struct restore_options *opt) {
-  const size_t length = opt->successors ? strlen(opt->successors) : 0;
-  for (size_t at = 0; at + ID_DIGITS <= length; at += ID_DIGITS + 1) {
-    const char *text = opt->successors + at;
-    struct hash128 id;
-    (void)archive_name_hash(&(const char *){text}, text[ID_DIGITS], &id);
-    if (removed_shard_find(bucket, &id, &opt->cluster) == DW_NOT_FOUND)
-      return dw_fail(
-          DW_CONFLICT,
-          "--successors names cluster %.32s, which has not recorded the removal or replacement of this shard "
-          "in this archive",
-          text);
-  }
-  (void)removed_shard_each_successor(bucket, &opt->cluster, announce_successor, (void *)opt);
-  return DW_OK;
+  struct preview p = {bucket, opt};
+  if (opt->rejoin) return DW_OK;
+  const int rc = each_named(opt->successors, check_successor, &p);
+  if (rc == DW_OK && opt->say) (void)removed_shard_each_successor(bucket, &opt->cluster, announce_successor, &p);
+  return rc;
 }
 
 static bool is_named(const struct survey *s, const struct cluster *c) {
@@ -219,7 +234,7 @@ static int check_choice(struct survey *s) {
     hash128_hex(&c->archived.id, id);
     has_more = n + ID_DIGITS + 2 > sizeof ids; /* an error message has little room */
     if (has_more)
-      say(s, "cluster %s may also be a replacement of this shard or a copy for tests", id);
+      say(s->opt, "cluster %s may also be a replacement of this shard or a copy for tests", id);
     else
       n += (size_t)snprintf(ids + n, sizeof ids - n, "%s%s", n ? "," : "", id);
   }
@@ -412,12 +427,12 @@ static void say_what_may_lack(struct survey *s) {
   }
   const struct rfc3339_text end = rfc3339_format(end_ms * NS_PER_MS);
   if (is_current)
-    say(s,
+    say(s->opt,
         "the archive has the other shards' erasures up to %s. If those shards have moved to another archive "
         "since, " BRING_ERASURES,
         end.text, s->bucket->url);
   else
-    say(s,
+    say(s->opt,
         "warning: %s this shard has been removed or replaced, erased keys may be back. No other running shard is known "
         "to archive here, so the archive may lack the deployment's erasures%s%s. If there are any, " BRING_ERASURES,
         has_departed ? "because" : "if", end_ms ? " after " : "", end_ms ? end.text : "", s->bucket->url);

@@ -76,8 +76,7 @@ static void say_shard(const char *dir) {
 
 static int restore(struct archive_cli *u, const char *dir, const struct restore_options *opt) {
   struct restore_report report;
-  int rc = restore_run(env_posix(), u->bucket, dir, opt, &report);
-  if (rc == DW_OK && opt->dry_run && !opt->rejoin) rc = restore_others_preview(u->bucket, opt);
+  const int rc = restore_run(env_posix(), u->bucket, dir, opt, &report);
   if (rc) return archive_cli_fail(u, rc);
   const uint64_t took_ms = archive_cli_end_progress(u);
   say_read(opt, &report);

@@ -225,6 +225,8 @@ START_TEST(a_plain_engine_has_settings_metrics_and_restore) {
   how.to_time_ns = 1;
   FAILS(dw_restore(url.s, copy.s, &how, sizeof how, NULL, 0), DW_INVALID, "not both");
   FAILS(dw_restore(url.s, copy.s, &(dw_restore_options){.successors = "b"}, sizeof how, NULL, 0), DW_INVALID, "ids");
+  how = (dw_restore_options){.dry_run = 1, .successors = "0123456789abcdef0123456789abcdef"};
+  FAILS(dw_restore(url.s, NULL, &how, sizeof how, NULL, 0), DW_CONFLICT, "has not recorded");
   FAILS(dw_restore(url.s, NULL, NULL, 0, NULL, 0), DW_INVALID, "NULL");
   ck_assert_int_eq(dw_restore(url.s, path("", "db").s, NULL, 0, NULL, 0), DW_INVALID);
   OK(dw_restore(url.s, NULL, &(dw_restore_options){.dry_run = 1}, sizeof how, NULL, 0));
