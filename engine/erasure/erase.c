@@ -14,6 +14,7 @@
 #include "engine/erasure/interface/parts.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
+#include "engine/maintenance/archive_hooks.h"
 #include "engine/shard/shard.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -447,6 +448,15 @@ static int explain_outcome(int rc, const struct request *q) {
   return dw_fail_in_doubt(rc, q->commit.lsn);
 }
 
+/* If all nodes are lost or rolled back, only the archive's record keeps the keys from returning. */
+static int await_archive(dw_engine *e, const dw_write_options *options, dw_lsn lsn) {
+  const int rc = engine_await_archived_records(e, lsn, options ? options->timeout_ms : 0);
+  if (rc == DW_OK) return rc;
+  dw_fail_prefix(rc, "the erasure is recorded and continues, but until the archive has its record, a restore can bring "
+                     "its keys back");
+  return dw_fail_in_doubt(rc, lsn);
+}
+
 int erasure_purge_files(dw_engine *e) {
   struct request q = {.deletes = {.e = e, .decide = decide_key},
                       .name = {(const uint8_t *)"", 0},
@@ -470,7 +480,8 @@ int erasure_erase_part(dw_engine *e, const dw_write_options *wo, const void *key
                       .tag = tag,
                       .record = {.stage = ERASURE_DELETED}};
   const unsigned call = engine_call_begin(e);
-  const int rc = explain_outcome(erase(e, wo, &q), &q);
+  int rc = explain_outcome(erase(e, wo, &q), &q);
+  if (rc == DW_OK) rc = await_archive(e, wo, q.commit.lsn);
   if (out) *out = (dw_erasure){0};
   if (out && q.commit.lsn) describe(&q.record, &(struct erasure_facts){0}, out);
   engine_call_end(e, call);

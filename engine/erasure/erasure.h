@@ -69,8 +69,6 @@ int erasures_inherited(dw_engine *, struct erasure_set *);
 /* Fills the empty list with a struct part_record for each of the shard's own and inherited parts, as after
  * parts_drop_duplicates. The caller frees it, also after an error. The errors are those of erasures_inherited. */
 int erasures_parts(dw_engine *, struct buf *list);
-/* Reports that the archive has all erasures that erasures_changed has returned up to this LSN. */
-void erasures_note_archived(dw_engine *, dw_lsn);
 
 /* True on a primary that has an open erasure. Does no I/O. */
 bool erasures_in_progress(dw_engine *);

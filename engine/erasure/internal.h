@@ -31,7 +31,7 @@ struct kept_cache {
 
 struct erasures {
   struct thread_pool_job job;
-  atomic_uint_fast64_t purged_lsn, trim_lsn, archived_lsn;
+  atomic_uint_fast64_t purged_lsn, trim_lsn;
   atomic_uint purged_generation;       /* of the data directory that purged_lsn describes */
   atomic_uint_fast64_t oldest_open_ms; /* the earliest recorded_ms at the job's last run; 0 on a follower */
   bool accepts_damage;                 /* see erasure_filter_accept_damage */

@@ -5,6 +5,7 @@
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
+#include "engine/maintenance/archive_hooks.h"
 #include "engine/maintenance/retention.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -22,10 +23,6 @@ dw_lsn erasures_purged_lsn(dw_engine *e) {
   return lsn && generation == engine_generation(e) ? lsn : 0; /* the job may not have noticed a bootstrap yet */
 }
 
-void erasures_note_archived(dw_engine *e, dw_lsn lsn) {
-  atomic_store(&erasures_of(e)->archived_lsn, lsn);
-}
-
 bool erasures_in_progress(dw_engine *e) {
   return atomic_load(&erasures_of(e)->oldest_open_ms) != 0;
 }
@@ -39,7 +36,7 @@ int erasure_gather_facts(dw_engine *e, dw_snapshot *snapshot, struct gathered_fa
                              .clusters = g->clusters,
                              .nodes = g->nodes,
                              .purged_lsn = erasures_purged_lsn(e),
-                             .archived_lsn = engine_options(e)->archive ? atomic_load(&x->archived_lsn) : UINT64_MAX};
+                             .archived_lsn = engine_options(e)->archive ? engine_archived_records(e) : UINT64_MAX};
   pthread_mutex_lock(&x->mu);
   g->facts.cleaning = x->cleaning;
   g->facts.purging = x->purging;

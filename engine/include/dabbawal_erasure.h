@@ -38,11 +38,13 @@ typedef struct dw_erasure {
 } dw_erasure;
 
 /* Erases a key, or with DW_ERASE_PREFIX all keys that begin with these bytes, in all databases. Call it on the primary.
- * It blocks until the keys are deleted and the erasure is recorded; the rest happens in the background. Values that are
- * written after it has returned are not affected. The options and `out` may be NULL. After an error, some of the keys
- * may be deleted: call it again. If out->lsn is then not 0, the erasure is in doubt: it is logged and continues, but
- * a failover can undo it until it is complete. That is also the result, with DW_TIMEOUT, if the replication mode lets
- * writes continue without the followers that a failover could choose, and they are not connected or time out.
+ * It blocks until the keys are deleted and the erasure is recorded, also in this node's archive if it has one; the rest
+ * happens in the background. Values that are written after it has returned are not affected. The options and `out` may
+ * be NULL. After an error, some of the keys may be deleted: call it again. If out->lsn is then not 0, the erasure is in
+ * doubt: it is logged and continues, but a failover or a restore can undo it until it is complete. That is also the
+ * result, with DW_TIMEOUT, if the replication mode lets writes continue without the followers that a failover could
+ * choose, and they are not connected or time out, or if the archive does not store the record within the timeout,
+ * which is at least 10 seconds here.
  * Errors: DW_INVALID (an empty key or prefix, an unknown flag, or see DW_ERASE_SHARD), DW_UNSUPPORTED (a node is too
  * old, or OpenSSL is missing), DW_NOT_HOME, and those of dw_write. */
 DW_API int dw_erase(dw_engine *, const dw_write_options *, const void *key, size_t klen, unsigned flags,

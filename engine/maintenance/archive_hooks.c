@@ -9,6 +9,9 @@
 #include "engine/core/internal.h"
 #include "engine/maintenance/disk_space_internal.h"
 #include "engine/maintenance/retention.h"
+#include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
+#include "wal/base/service/service.h"
 
 #define MET_FILE "ARCHIVE"
 #define MET_MAX_BYTES 4096u
@@ -18,6 +21,9 @@
 /* In archive intervals. Every other node gets a chance to archive within two intervals. */
 #define GAP_AFTER 3u
 #define BEHIND_AFTER 6u
+
+/* A timeout that suits followers may be too short for the requests to an object store. */
+#define RECORDS_WAIT_MIN_MS 10000u
 
 /* ---- the committed log ----------------------------------------------------------------------- */
 
@@ -101,14 +107,45 @@ void engine_archived(dw_engine *e, const struct archived *now) {
   engine_unlock(e);
 }
 
+void engine_set_archived_records(dw_engine *e, dw_lsn lsn) {
+  engine_lock(e);
+  if (lsn > e->archiving.records_lsn) pipeline_moved(e);
+  e->archiving.records_lsn = lsn;
+  engine_unlock(e);
+}
+
+dw_lsn engine_archived_records(dw_engine *e) {
+  engine_lock(e);
+  const dw_lsn lsn = e->archiving.records_lsn;
+  engine_unlock(e);
+  return lsn;
+}
+
+int engine_await_archived_records(dw_engine *e, dw_lsn lsn, uint32_t timeout_ms) {
+  const struct archiving *a = &e->archiving;
+  if (!a->thread) return DW_OK;
+  const uint64_t wait_ms = greatest(timeout_ms ? timeout_ms : e->tuned.ack_timeout_ms, RECORDS_WAIT_MIN_MS);
+  const uint64_t until_ns = env_mono_ns(e->env) + wait_ms * NS_PER_MS;
+  service_wake(a->thread);
+  engine_lock(e);
+  while (a->records_lsn < lsn && !e->stopping && pipeline_wait_moved(e, until_ns)) continue;
+  const bool is_archived = a->records_lsn >= lsn, is_stopping = e->stopping;
+  engine_unlock(e);
+  if (is_archived) return DW_OK;
+  if (is_stopping) return dw_fail(DW_CLOSED, "the engine is closing");
+  return dw_fail(DW_TIMEOUT, "the archive has not stored it within %" PRIu64 " seconds; see this node's log",
+                 wait_ms / 1000);
+}
+
 void engine_archive_gaps(dw_engine *e, const struct archive_gaps *gaps) {
   engine_lock(e);
   e->archiving.gaps = *gaps;
   engine_unlock(e);
 }
 
-void engine_set_archiver(dw_engine *e, void *archiver) {
+void engine_set_archiver(dw_engine *e, void *archiver, struct service *thread) {
   e->archiving.archiver = archiver;
+  e->archiving.thread = thread;
 }
 
 void *engine_archiver(dw_engine *e) {

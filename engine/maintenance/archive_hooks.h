@@ -1,6 +1,6 @@
 /* The engine's support for the archiver (replication/archive/). The engine provides its committed log, retains log
- * that is not archived yet, and reports the archive's status. The functions may be called from any thread, and none
- * waits for the archive. */
+ * that is not archived yet, and reports the archive's status. The functions may be called from any thread, and only
+ * engine_await_archived_records waits for the archive. */
 #ifndef DW_ENGINE_MAINTENANCE_ARCHIVE_HOOKS_H
 #define DW_ENGINE_MAINTENANCE_ARCHIVE_HOOKS_H
 
@@ -41,6 +41,15 @@ struct archived {
 };
 void engine_archived(dw_engine *, const struct archived *);
 
+/* The archiver also stores some records outside the log, as soon as they are applied. These set and return the LSN up
+ * to which the archive has them. */
+void engine_set_archived_records(dw_engine *, dw_lsn);
+dw_lsn engine_archived_records(dw_engine *);
+/* Wakes the archiver, and waits until it reports this LSN, which must be applied. Returns DW_OK at once if no archiver
+ * runs. The timeout is that of a write, where 0 means the default, but at least 10 seconds. Errors: DW_TIMEOUT,
+ * DW_CLOSED. */
+int engine_await_archived_records(dw_engine *, dw_lsn, uint32_t timeout_ms);
+
 /* Ranges of the log that are missing from the archive. */
 struct archive_gaps {
   uint32_t recent; /* number of gaps in the archive's last two days */
@@ -55,17 +64,21 @@ void engine_archive_gaps(dw_engine *, const struct archive_gaps *);
 int engine_archive_met(dw_engine *, bool *yes);
 int engine_note_archive_met(dw_engine *);
 
-/* Store and return a pointer for the archiver's owner. Set it before the engine is shared; it stays until close. */
-void engine_set_archiver(dw_engine *, void *);
+/* Store and return a pointer for the archiver's owner. Set it and the archiver's thread before the engine is shared;
+ * they stay until close. */
+struct service;
+void engine_set_archiver(dw_engine *, void *, struct service *thread);
 void *engine_archiver(dw_engine *);
 
 /* ---- inside the engine ----------------------------------------------------------------------- */
 
-struct archiving { /* guarded by the engine's mutex, except for `archiver` */
+struct archiving { /* guarded by the engine's mutex, except for `archiver` and `thread` */
   struct archived archived;
   struct archive_gaps gaps;
   uint64_t headroom_bytes, bytes_per_s;
+  dw_lsn records_lsn;
   void *archiver;
+  struct service *thread;
 };
 struct retention_in;
 struct space;

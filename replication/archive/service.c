@@ -116,7 +116,7 @@ int archive_service_start(dw_engine *e) {
     stop_and_free(s);
     return dw_fail_prefix(rc, "cannot start archiving (option `archive`)");
   }
-  engine_set_archiver(e, s);
+  engine_set_archiver(e, s, &s->archiver_thread);
   log_readers_set_archive(e, archive_for_feeds());
   return DW_OK;
 }
@@ -130,5 +130,5 @@ void archive_service_stop(dw_engine *e) {
   service_await_end(&s->archiver_thread, env_mono_ns(s->env) + LAST_PUT_NS);
   bucket_cancel(s->drive.bucket);
   stop_and_free(s);
-  engine_set_archiver(e, NULL);
+  engine_set_archiver(e, NULL, NULL);
 }

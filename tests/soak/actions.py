@@ -398,6 +398,7 @@ def erase(world, region, rng):
     people = world.workloads["people"]
     name, before = people.names[region], region.mark()
     cluster = region.status()["cluster_id"]
+    region.await_archived(before.lsn)
     for prefix in (name, LINKED + name):
         report = json.loads(region.insist("erase", PRIMARY, "--prefix", prefix, "--json"))
         region.unpurged[report["id"]] = {node for node, of in region.removed.items() if of == cluster}
@@ -406,7 +407,6 @@ def erase(world, region, rng):
     world.purging = name
     maybe_crash(world, region, rng)
 
-    region.await_archived(region.mark().lsn)
     options = restore_options(region, before)
     world.until("a restore without the erased keys", lambda: need(name not in restored_data(region, *options), f"it has {name}"), DATA)
     for earlier in region.earlier_clusters[-1:]:

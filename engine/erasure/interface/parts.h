@@ -34,6 +34,7 @@ struct part_record {
 };
 
 bool part_is_tagged(const struct part_record *);
+bool parts_share_tag(const struct part_record *, const struct part_record *); /* false if either has none */
 bool part_id_concerns_shards(const struct hash128 *);
 bool erasure_is_part(const struct erasure *); /* true for a shard's erasure that names keys, and for a copy of one */
 /* The result reveals neither the erased name nor enough of the secret to test a guess. */

@@ -52,6 +52,10 @@ static int compare_kinds(const struct part_record *a, const struct part_record *
   return part_is_tagged(a) ? memcmp(a->id.b + 8, b->id.b + 8, 8) : COMPARE(a->prefix_len, b->prefix_len);
 }
 
+bool parts_share_tag(const struct part_record *a, const struct part_record *b) {
+  return part_is_tagged(a) && compare_kinds(a, b) == 0;
+}
+
 /* The LSNs come first, because a restore can set the time back and freeze it. Copies have only their times. */
 static int compare_positions(const struct part_record *a, const struct part_record *b) {
   return a->lsn != b->lsn ? COMPARE(a->lsn, b->lsn) : COMPARE(a->requested_ms, b->requested_ms);
@@ -86,7 +90,7 @@ void parts_drop_duplicates(struct buf *list) {
   for (size_t i = 0; i < parts_count(list); i++) {
     const struct part_record *p = parts_at(list, i);
     struct part_record *kept = count ? parts_at(list, count - 1) : NULL;
-    if (!kept || !part_is_tagged(p) || compare_kinds(p, kept) != 0)
+    if (!kept || !parts_share_tag(p, kept))
       *parts_at(list, count++) = *p;
     else if (p->lsn > kept->lsn)
       *kept = *p;

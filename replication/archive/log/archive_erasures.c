@@ -9,6 +9,7 @@
 #include "engine/encryption/encryption.h"
 #include "engine/encryption/key_usage.h"
 #include "engine/erasure/erasure.h"
+#include "engine/maintenance/archive_hooks.h"
 #include "engine/shard/shard.h"
 #include "replication/archive/log/object.h"
 #include "replication/archive/log/unreadable.h"
@@ -166,7 +167,8 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
   engine_positions(e, &now);
   if (map_changes != a->map_changes) a->map_lsn = now.tail.lsn; /* a shard map takes effect before it is applied */
   a->map_changes = map_changes;
-  if (now.applied.epoch != a->epoch) erasures_note_archived(e, a->lsn = 0); /* a failover may have reused the LSNs */
+  if (now.applied.epoch != a->epoch)
+    engine_set_archived_records(e, a->lsn = 0); /* a failover may have reused the LSNs */
   a->epoch = now.applied.epoch;
   dw_lsn lsn = a->lsn;
   if (a->failing && env_mono_ns(env) < a->retry_ns) return;
@@ -183,7 +185,7 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
     engine_log(e, DW_LOG_WARN, "cannot archive the record of an erasure; will retry: %s", dw_error_keep().text);
   a->failing = rc != DW_OK;
   a->retry_ns = env_mono_ns(env) + RETRY_NS;
-  if (rc == DW_OK) erasures_note_archived(e, a->lsn = lsn);
+  if (rc == DW_OK) engine_set_archived_records(e, a->lsn = lsn);
 }
 
 /* ---- the archive of a backup ----------------------------------------------------------------------- */

@@ -1,8 +1,7 @@
 /* Keeps restore --keys from writing keys that have been erased. See restore_keys_state.h. */
-#include "engine/erasure/interface/parts.h"
 #include "engine/erasure/record.h"
-#include "replication/archive/log/object.h"
 #include "replication/cli/backup/restore_keys_state.h"
+#include "replication/cli/shards/erasure_parts.h"
 
 /* A removed shard has no part of the later erasures, so a wrong clock would bring their keys back. */
 static bool is_source_removed(const struct run *r) {
@@ -12,17 +11,11 @@ static bool is_source_removed(const struct run *r) {
   return r->source.name[0] && !is_live;
 }
 
-/* Returns the source's own or inherited part of the erasure, or NULL. */
-static const struct part_record *source_part_of(const struct run *r, const char *id) {
-  struct part_record part = {};
-  return archive_name_hash(&id, '\0', &part.id) ? parts_find_tag(&r->source_parts, &part) : NULL;
-}
-
 /* Once the source has deleted the keys of an erasure, its values under them are newer than the erasure. */
 static bool source_lacks(struct run *r, const char *shard, const struct last_erasure *last) {
   dw_erasure known;
   /* A restored shard can make its part long after the others, so the source's record has precedence. */
-  const struct part_record *part = source_part_of(r, last->id);
+  const struct part_record erasure = part_with_id(last->id), *part = parts_find_tag(&r->source_parts, &erasure);
   if (part && part->lsn) return false;
   const uint64_t erased_ms = part ? part->requested_ms : last->recorded_ms;
   /* Without a part of its own, only the time tells whether the source has had the erasure of another shard. */

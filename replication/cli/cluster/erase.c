@@ -1,18 +1,13 @@
 /* `dabbawal erase` and `dabbawal erasure`, through DW.ERASE. */
-#include <stdlib.h>
 #include <string.h>
 
-#include "dabbawal_erasure.h"
-#include "engine/erasure/interface/parts.h"
 #include "replication/archive/backup/retention_policy.h"
-#include "replication/archive/log/object.h"
 #include "replication/cli/cli.h"
+#include "replication/cli/erasure_request.h"
 #include "replication/cli/feed/feed_nodes.h"
-#include "replication/cli/request.h"
-#include "replication/cli/shards/erasure_parts.h"
+#include "replication/cli/shards/erasure_rounds.h"
 #include "replication/cli/shards/shard_command.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/json.h"
 #include "replication/util/text.h"
@@ -20,26 +15,7 @@
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
-#define ERASE_MS 3600000u /* a prefix may have many keys */
-#define ASK_MS 120000u    /* the node may have to list its archive */
 #define POLL_MS 250u
-#define ROUNDS_MAX 8u /* over all shards */
-
-/* The caller deletes *out. If the reply is "INDOUBT lsn=N id=ID", the id goes to in_doubt, which may be NULL. */
-static int ask(const char *node, unsigned timeout_ms, const char *const *words, cJSON **out,
-               char in_doubt[DW_ERASURE_ID_BYTES]) {
-  size_t lengths[5], count = 0;
-  struct buf reply = {0};
-  char kind;
-  for (; words[count]; count++) lengths[count] = strlen(words[count]);
-  int rc = resp_call_argv(node, timeout_ms, count, (const void *const *)words, lengths, &kind, &reply);
-  if (rc == DW_INVALID && reply.len && in_doubt)
-    (void)sscanf((const char *)reply.data, "INDOUBT lsn=%*[0-9] id=%32[0-9a-f]", in_doubt);
-  *out = rc ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
-  if (rc == DW_OK && !*out) rc = dw_fail(DW_CORRUPT, "the reply of %s is not JSON", node);
-  buf_free(&reply);
-  return rc;
-}
 
 static void print_field(const cJSON *o, const char *field, const char *before, const char *after) {
   char text[600];
@@ -155,7 +131,7 @@ static bool check_policy(const char *command) {
 }
 
 static int ask_status(const char *node, const char *id, cJSON **r) {
-  return ask(node, ASK_MS, WORDS("DW.ERASE", "STATUS", id, flag.keep ? "KEEP" : NULL, flag.keep), r, NULL);
+  return erasure_ask(node, WORDS("DW.ERASE", "STATUS", id, flag.keep ? "KEEP" : NULL, flag.keep), r);
 }
 
 static void print_status(const cJSON *r) {
@@ -191,7 +167,7 @@ static int await_completion(const char *node, const char *id) {
   for (bool open = true; open;) {
     const cJSON *r;
     cJSON *all;
-    const int rc = ask(node, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
+    const int rc = erasure_ask(node, WORDS("DW.ERASE", "LIST"), &all);
     if (rc) return rc;
     open = false;
     cJSON_ArrayForEach(r, all) {
@@ -207,11 +183,29 @@ static int await_completion(const char *node, const char *id) {
   return DW_OK;
 }
 
+static int fail_to_watch(const char *id) {
+  return cli_fail("erase", EXIT_RUNTIME, "the erasure %s continues, but cannot be watched: %s", id, dw_last_error());
+}
+
 static void warn_if_unexpected(const char *name, bool prefix, bool found_none) {
   if (strpbrk(name, "*?["))
     fprintf(stderr, "warning: the %s is not a pattern, so *, ? and [ match only themselves\n",
             prefix ? "prefix" : "key");
   if (found_none) fputs("warning: no existing key matched; only keys that were deleted earlier are purged\n", stderr);
+}
+
+/* An erasure that is in doubt becomes certain when it completes, so --wait goes on with a warning. */
+static bool accept_doubt(const char *why, const char *id) {
+  if (!flag.wait)
+    return cli_wrong("erase", "%s. Check with 'dabbawal erasure status' that %s completes, or run it again", why, id);
+  fprintf(stderr, "warning: %s\n", why);
+  return true;
+}
+
+/* Reports the erasure of one cluster, with --wait once it is complete. */
+static int finish(const struct cli_call *c, const char *primary, const char *id) {
+  if (flag.wait && await_completion(primary, id)) return fail_to_watch(id);
+  return report(c, primary, id);
 }
 
 /* ---- several shards ---------------------------------------------------------------------------------- */
@@ -233,16 +227,14 @@ static const char *state_of_all(const cJSON *r) {
   return "complete";
 }
 
-/* Returns the erasure with this id, or else one with its tag, which is in the second half of an id. */
+/* Returns the erasure with this id, or else one with its tag. */
 static const cJSON *find_part(const cJSON *list, const char *id) {
-  struct part_record wanted = {};
-  const bool is_tagged = archive_name_hash(&(const char *){id}, '\0', &wanted.id) && part_is_tagged(&wanted);
-  const size_t half = strlen(id) / 2;
+  const struct part_record wanted = part_with_id(id);
   const cJSON *one, *found = NULL;
   cJSON_ArrayForEach(one, list) {
-    const char *other = field_text(one, "id");
-    if (strcmp(other, id) == 0) return one;
-    if (is_tagged && strlen(other) == strlen(id) && strcmp(other + half, id + half) == 0) found = one;
+    if (field_is(one, "id", id)) return one;
+    const struct part_record other = part_with_id(field_text(one, "id"));
+    if (parts_share_tag(&wanted, &other)) found = one;
   }
   return found;
 }
@@ -251,12 +243,12 @@ static const cJSON *find_part(const cJSON *list, const char *id) {
 static int ask_status_of_part(const char *node, const char *id, cJSON **status) {
   cJSON *all;
   if (ask_status(node, id, status) == DW_OK) return DW_OK;
-  int rc = ask(node, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
+  int rc = erasure_ask(node, WORDS("DW.ERASE", "LIST"), &all);
   if (rc) return rc;
   const cJSON *part = find_part(all, id);
   rc = part ? ask_status(node, field_text(part, "id"), status)
             : dw_fail(DW_NOT_FOUND,
-                      "it has no part of this erasure, so it may hold the keys. Check the id, or erase again");
+                      "it has no record of this erasure, so it may hold the keys. Check the id, or erase again");
   cJSON_Delete(all);
   return rc;
 }
@@ -319,158 +311,61 @@ static int report_parts(const struct cli_call *c, struct deployment *d, const st
   return code;
 }
 
-/* What the rounds of one `dabbawal erase` share. */
-struct rounds {
-  const char *name;
-  char tag[2 * PART_TAG_BYTES + 1]; /* empty once a shard of an older release has refused it */
-  struct erasure_parts parts;
-  bool has_found_keys;
-};
-
-static int choose_tag(struct rounds *r) {
-  struct env *env = env_posix();
-  uint64_t bits = 0;
-  const int rc = env->ops->random(env, &bits, sizeof bits);
-  snprintf(r->tag, sizeof r->tag, "%012llx", (unsigned long long)(bits >> 16));
-  return rc;
-}
-
-/* A part that is in doubt is an error, because a failover could bring its keys back and move them on. */
-static int erase_on_shard(const struct deployed_shard *s, struct rounds *r, bool is_reported) {
-  const char *kind = flag.prefix ? "PREFIX" : "KEY";
-  char in_doubt[DW_ERASURE_ID_BYTES] = "";
-  cJSON *started;
-  const char *tag = r->tag[0] ? r->tag : NULL;
-  int rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD", tag), &started, in_doubt);
-  if (rc == DW_INVALID && tag && !in_doubt[0] && dw_error_reason() == REASON_NONE) {
-    r->tag[0] = 0;
-    rc = ask(s->primary, ERASE_MS, WORDS("DW.ERASE", kind, r->name, "SHARD"), &started, NULL);
-  }
-  if (rc == DW_OK && is_reported)
-    rc = erasure_parts_set(&r->parts, s->entry.name, field_text(started, "id"),
-                           strtoull(field_id(started, "lsn"), NULL, 10));
-  r->has_found_keys |= field_number(started, "keys") > 0;
-  cJSON_Delete(started);
-  return rc ? dw_fail_prefix(rc, "shard %s", s->entry.name) : DW_OK;
-}
-
-/* An untagged part matches only untagged ones. So if a shard of an older release refuses the tag, the shards that
- * have accepted it get an untagged part too. */
-static int erase_on_next(const struct deployment *d, size_t next, struct rounds *r, bool is_reported) {
-  const bool had_tag = r->tag[0] != 0;
-  int rc = erase_on_shard(&d->shards[next], r, is_reported);
-  for (size_t i = 0; rc == DW_OK && had_tag && !r->tag[0] && i < d->count; i++)
-    if (i != next && erasure_parts_find(&r->parts, d->shards[i].entry.name))
-      rc = erase_on_shard(&d->shards[i], r, false);
-  return rc;
-}
-
-/* Returns a number that changes whenever a shard begins an attempt to move slots. */
-static uint64_t sum_of_attempts(const struct deployment *d) {
-  uint64_t sum = 0;
-  for (size_t i = 0; i < d->count; i++) sum += d->shards[i].map->import.attempt;
-  return sum;
-}
-
-/* A move during the rounds can give a shard the tag before it has made its last part. Only a new tag shows a later
- * restore that the shard has all of its parts. */
-static int erase_with_new_tag(const struct deployment *d, struct rounds *r) {
-  int rc = choose_tag(r);
-  for (size_t i = 0; rc == DW_OK && i < d->count; i++) rc = erase_on_next(d, i, r, false);
-  return rc;
-}
-
-/* A move can bring the keys to a shard that is erased already, so the rounds end only when a new look finds none. */
-static int erase_on_all(const char *node, struct deployment **d, struct rounds *r) {
-  const uint64_t attempts = sum_of_attempts(*d);
-  int rc = choose_tag(r);
-  for (unsigned round = 0; rc == DW_OK; round++) {
-    bool erased = false;
-    if (!*d) return dw_fail(DW_INVALID, "%s is no longer a shard", node), DW_INVALID;
-    rc = deployment_check_confirmed(*d);
-    for (size_t i = 0; rc == DW_OK && i < (*d)->count; i++) {
-      if (!erasure_parts_miss(&r->parts, &(*d)->shards[i])) continue;
-      erased = true;
-      rc = round < ROUNDS_MAX ? erase_on_next(*d, i, r, true)
-                              : dw_fail(DW_CONFLICT, "moves begin faster than the shards can erase; cancel them first");
-    }
-    if (rc) return rc;
-    if (!erased) return !r->tag[0] || sum_of_attempts(*d) == attempts ? DW_OK : erase_with_new_tag(*d, r);
-    deployment_free(*d);
-    rc = deployment_look(node, d);
-  }
-  return rc;
-}
-
 static int erase_deployment(const struct cli_call *c, struct deployment **d, const char *name) {
-  struct rounds r = {.name = name};
+  struct erasure_rounds r = {.name = name, .is_prefix = flag.prefix != NULL};
   char id[ERASURE_PARTS_TEXT_BYTES];
   int rc = deployment_check_confirmed(*d);
   if (rc) return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: %s", dw_last_error());
-  if (erase_on_all(c->word[0], d, &r))
+  if (erasure_rounds_run(&r, c->word[0], d))
     return cli_fail("erase", EXIT_RUNTIME, "%s. The erasure may not cover all shards, so run it again",
                     dw_last_error());
-  warn_if_unexpected(name, flag.prefix != NULL, !r.has_found_keys);
   erasure_parts_format(&r.parts, id);
+  if (r.doubt.text[0] && !accept_doubt(r.doubt.text, id)) return EXIT_RUNTIME;
+  warn_if_unexpected(name, r.is_prefix, !r.may_have_found_keys);
   for (const struct deployed_shard *s = (*d)->shards; flag.wait && rc == DW_OK && s < (*d)->shards + (*d)->count; s++)
     rc = await_completion(s->primary, erasure_parts_find(&r.parts, s->entry.name)->id);
-  if (rc)
-    return cli_fail("erase", EXIT_RUNTIME, "the erasure %s continues, but cannot be watched: %s", id, dw_last_error());
-  return report_parts(c, *d, &r.parts);
+  return rc ? fail_to_watch(id) : report_parts(c, *d, &r.parts);
 }
 
 /* ---- the commands ------------------------------------------------------------------------------------ */
 
 static int erase_cluster(const struct cli_call *c, const char *name) {
   struct feed_nodes nodes;
-  cJSON *started = NULL;
+  struct begun_erasure begun = {};
   if (feed_nodes_init(&nodes, c->word[0])) return cli_fail("erase", EXIT_CONFIG, "%s", dw_last_error());
   int rc = feed_nodes_discover(&nodes, 0);
   feed_nodes_free(&nodes);
-  char id[DW_ERASURE_ID_BYTES] = "";
   /* During a switchover a router reports no primary, but holds a write until there is one. A node refuses it. */
   const bool no_primary = rc == DW_READ_ONLY && nodes.named == 1;
   const struct dw_message search = dw_error_keep();
   const char *primary = nodes.at[rc ? 0 : nodes.primary_index];
   if (rc == DW_OK || no_primary)
-    rc = ask(primary, ERASE_MS, WORDS("DW.ERASE", flag.prefix ? "PREFIX" : "KEY", name), &started, id);
+    rc = erasure_begin(primary, WORDS("DW.ERASE", flag.prefix ? "PREFIX" : "KEY", name), &begun);
   if (rc && no_primary && !dw_error()->in_doubt) dw_fail_prefix(rc, "%s", search.text);
-  const bool in_doubt = id[0] != 0;
-  if (rc && !(in_doubt && flag.wait))
-    return cli_fail("erase", EXIT_RUNTIME, "%s%s", dw_last_error(),
-                    in_doubt ? ". Check with 'dabbawal erasure status' that it completes, or run it again" : "");
-  if (in_doubt)
-    fprintf(stderr, "warning: %s\n", dw_last_error());
-  else
-    snprintf(id, sizeof id, "%.32s", field_text(started, "id"));
-  warn_if_unexpected(name, flag.prefix != NULL, started && !(field_number(started, "keys") > 0));
-  const int code = flag.wait && await_completion(primary, id)
-                       ? cli_fail("erase", EXIT_RUNTIME, "the erasure %.32s continues, but cannot be watched: %s", id,
-                                  dw_last_error())
-                       : report(c, primary, id);
-  cJSON_Delete(started);
-  return code;
+  if (rc && !begun.id[0]) return cli_fail("erase", EXIT_RUNTIME, "%s", dw_last_error());
+  if (rc && !accept_doubt(dw_error_keep().text, begun.id)) return EXIT_RUNTIME;
+  warn_if_unexpected(name, flag.prefix != NULL, begun.has_no_keys);
+  return finish(c, primary, begun.id);
 }
 
-/* No move can take keys from an unconfirmed cluster, so one round is enough. */
 static int erase_missed_part(struct cli_call *c, struct deployment *d, const char *name) {
   const struct deployed_shard *s = &d->shards[d->named];
-  struct part_record missed = {0};
-  struct rounds r = {.name = name};
-  if (!archive_name_hash(&(const char *){flag.part}, '\0', &missed.id) || !part_is_tagged(&missed))
+  const struct part_record missed = part_with_id(flag.part);
+  struct erasure_rounds r = {.name = name, .is_prefix = flag.prefix != NULL};
+  if (!part_is_tagged(&missed))
     return cli_fail("erase", EXIT_CONFIG,
                     "--part: expected an id of 32 hex digits, from a command that dabbawal shard confirm has printed");
   if (!s->map) return cli_fail("erase", EXIT_RUNTIME, "%s", s->error.text);
   if (s->is_confirmed && !deployment_rival(d, s))
     return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: --part is only for a shard that is not confirmed yet");
   if (!cli_address(c, flag.from)) return EXIT_CONFIG;
-  if (shard_check_erased_name(c->address, &missed.id, name, flag.prefix != NULL))
+  if (shard_check_erased_name(c->address, &missed.id, name, r.is_prefix))
     return cli_fail("erase", EXIT_RUNTIME, "nothing was erased: %s", dw_last_error());
-  snprintf(r.tag, sizeof r.tag, "%s", flag.part + strlen(flag.part) - 2 * PART_TAG_BYTES);
-  int rc = erase_on_shard(s, &r, true);
-  if (rc == DW_OK) fputs("The erased keys are not counted, because an unconfirmed shard serves none.\n", stderr);
-  if (rc == DW_OK && flag.wait) rc = await_completion(s->primary, r.parts.at[0].id);
-  return rc ? cli_result(c, rc) : report(c, s->primary, r.parts.at[0].id);
+  const int rc = erasure_rounds_make_up(&r, s, flag.part);
+  if (rc) return cli_result(c, rc);
+  if (r.doubt.text[0] && !accept_doubt(r.doubt.text, r.parts.at[0].id)) return EXIT_RUNTIME;
+  fputs("The erased keys are not counted, because an unconfirmed shard serves none.\n", stderr);
+  return finish(c, s->primary, r.parts.at[0].id);
 }
 
 static int erase_part(struct cli_call *c, const char *name) {
@@ -501,7 +396,7 @@ static int list(struct cli_call *c) {
   const cJSON *r;
   cJSON *all;
   if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
-  const int rc = ask(c->address, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
+  const int rc = erasure_ask(c->address, WORDS("DW.ERASE", "LIST"), &all);
   if (rc) return cli_result(c, rc);
   const int code = flag.json ? cli_print_json(c, all) : EXIT_OK;
   if (!flag.json && !all->child) puts("no erasures");

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/archive/log/object.h"
+
 const struct erasure_part *erasure_parts_find(const struct erasure_parts *parts, const char *shard) {
   for (size_t i = 0; i < parts->count; i++)
     if (strcmp(parts->at[i].shard, shard) == 0) return &parts->at[i];
@@ -46,6 +48,11 @@ void erasure_parts_format(const struct erasure_parts *parts, char text[ERASURE_P
   for (size_t i = 0, n = 0; i < parts->count; i++)
     n += (size_t)snprintf(text + n, ERASURE_PARTS_TEXT_BYTES - n, "%s%s=%s", i ? "," : "", parts->at[i].shard,
                           parts->at[i].id);
+}
+
+struct part_record part_with_id(const char *id) {
+  struct part_record part = {};
+  return archive_name_hash(&id, '\0', &part.id) ? part : (struct part_record){};
 }
 
 bool erasure_parts_miss(const struct erasure_parts *parts, const struct deployed_shard *shard) {

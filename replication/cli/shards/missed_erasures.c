@@ -115,9 +115,7 @@ static void print_missed(const struct missed_part *m, const char *node) {
   char id[2 * sizeof(struct hash128) + 1];
   hash128_hex(&p->id, id);
   if (!m->holder) {
-    fprintf(stderr,
-            "  %s, in the archive. The original cluster has made it, or one that has taken over from the original.\n",
-            id);
+    fprintf(stderr, "  %s, which the archive has from the original cluster or from a replacement of it\n", id);
     return;
   }
   fprintf(stderr, "  %s, of a %s, requested %s\n", id, p->prefix_len ? "prefix" : "key",

@@ -361,6 +361,31 @@ START_TEST(a_retry_after_an_erasure_gets_no_counter_values_and_writes_nothing) {
 }
 END_TEST
 
+static void *stop_after_the_record(void *arg) {
+  size_t count = 0;
+  AWAIT("the record", dw_erasure_list(e, NULL, 0, &count) == DW_OK && count);
+  dw_stop(e);
+  return arg;
+}
+
+START_TEST(a_stop_ends_the_wait_for_the_archive) {
+  char dir[] = "/tmp/dw-erasure-XXXXXX";
+  dw_options options;
+  dw_erasure started;
+  pthread_t stopper;
+  ck_assert(mkdtemp(dir));
+  dw_options_init(&options);
+  options.archive = "file:///dev/null/archive";
+  OK(dw_open(dir, &options, &e));
+  ck_assert_int_eq(pthread_create(&stopper, NULL, stop_after_the_record, NULL), 0);
+  ck_assert_int_eq(dw_erase(e, &(dw_write_options){.timeout_ms = 3600000}, "k", 1, 0, &started), DW_CLOSED);
+  ck_assert_uint_ne(started.lsn, 0);
+  ck_assert_int_eq(pthread_join(stopper, NULL), 0);
+  OK(dw_close(e));
+  OK(env_remove_tree(env_posix(), dir));
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("erasure_api");
   TCase *t = tcase_create("core");
@@ -376,6 +401,7 @@ int main(void) {
   tcase_add_test(t, a_node_does_not_report_the_purge_of_files_that_a_bootstrap_has_replaced);
   tcase_add_test(t, the_hints_for_expiry_do_not_show_an_erased_key);
   tcase_add_test(t, a_retry_after_an_erasure_gets_no_counter_values_and_writes_nothing);
+  tcase_add_test(t, a_stop_ends_the_wait_for_the_archive);
   suite_add_tcase(s, t);
   return check_main(s);
 }

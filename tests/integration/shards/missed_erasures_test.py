@@ -178,7 +178,7 @@ def the_refusal_lists_the_erasures_of_all_shards_once(processes):
             one.call("DW.ERASE", "KEY", tag, "SHARD", tag)
     refusal = shard("confirm", stale, code=1)
     says(refusal, "has missed 13 erasures", *(f"{tag}, of a key" for tag in tags))
-    times = re.findall(r"requested (\S+)", refusal)
+    times = [datetime.datetime.fromisoformat(text) for text in re.findall(r"requested (\S+)", refusal)]
     assert times == sorted(times), refusal
 
 
@@ -240,7 +240,7 @@ def all_shards_were_restored_before_an_erasure(processes):
     for old, one in zip((a, b), new, strict=True):
         old.primary.kill()
         one.primary.restart("--archive", shards.archive_url(one.name))
-    says(shard("confirm", *new, code=1), "has missed 1 erasure,", "in the archive. The original cluster has made it")
+    says(shard("confirm", *new, code=1), "has missed 1 erasure,", "which the archive has from the original cluster")
 
 
 def start_restored(shards, old, name, *options):
@@ -266,7 +266,7 @@ def another_restore_of_all_shards_has_erased_a_key(processes):
     for one in first:
         await_("the departure", lambda one=one: has_archived_departure(one.name, successors[one.name]))
         one.primary.kill()
-    says(shard("confirm", *stale, code=1), "has missed 1 erasure,", "in the archive. The original cluster has made it")
+    says(shard("confirm", *stale, code=1), "has missed 1 erasure,", "which the archive has from the original cluster")
 
     dry_run = "restore", shards.archive_url("b"), "--dry-run", *ids["b"]
     says(dabbawal(*dry_run), f"cluster {successors['b']} has recorded", "--successors")
@@ -289,7 +289,7 @@ def a_late_part_belongs_to_its_erasure(processes):
     shard("confirm", stale)
     (late,) = json.loads(stale.call("DW.ERASE", "LIST"))
     says(dabbawal("erasure", "status", a.addresses, erased["id"]), f"{late['id']}  complete on shard b")
-    says(dabbawal("erasure", "status", a.addresses, f"b={'0' * 32}", code=1), "shard b: it has no part of this erasure")
+    says(dabbawal("erasure", "status", a.addresses, f"b={'0' * 32}", code=1), "shard b: it has no record of this erasure")
 
     a.call("DEL", LOW)
     for point, value in (before, None), (after, "new"):
@@ -307,7 +307,7 @@ def kept_keys_count_although_the_slots_have_moved(processes):
     shards.move("8192-16383", a)
     stale = restore_latest(shards, b, "stale")
     assert stale.status()["retained_slots"]
-    dabbawal("erase", a.addresses, HIGH)
+    says(dabbawal("erase", a.addresses, HIGH, code=1), "until the archive has its record")
     b.primary.kill()
     says(shard("confirm", stale, code=1), "has missed 1 erasure,")
 

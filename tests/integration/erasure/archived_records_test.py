@@ -1,0 +1,128 @@
+"""Tests that an erasure succeeds only once the archive has its record.   usage: archived_records_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan
+
+import json
+import pathlib
+import re
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
+from markers import IN_DOUBT, erasures
+from nodes import dabbawal
+from processes import PATIENCE_S, await_, eventually
+from scenes import play, says
+from shard_cli import HIGH, LOW, shard
+from shard_cluster import Shards
+
+
+def rarely_archiving(processes):
+    """Unless an erasure wakes the archiver, it sleeps for seconds."""
+    return "--archive", f"file://{processes.dir}/archive", "--archive-interval", "1m"
+
+
+def block_records(node, archive="archive"):
+    """Returns a file that takes the place of the records' directory."""
+    obstacle = pathlib.Path(archive, node.status()["cluster_id"], "erasures")
+    shutil.rmtree(obstacle, ignore_errors=True)
+    obstacle.touch()
+    return obstacle
+
+
+def erase_past_the_timeout(node, *words):
+    """Returns the command, which may still run."""
+    command = node.processes.run("erase", "dabbawal", "erase", node.address, *words)
+    node.await_log("cannot archive the record of an erasure")
+    clock.skip(10)
+    return command
+
+
+def output():
+    return pathlib.Path("erase.log").read_text()
+
+
+def a_restore_has_an_erasure_that_has_just_succeeded(node):
+    flags = rarely_archiving(node.processes)
+    node.start(*flags).pipeline(("SET", "customer", "secret"), ("SET", "other", "stays"))
+    dabbawal("backup", flags[1], "--from", node.resp)
+    node.call("DW.ERASE", "KEY", "customer")
+    node.kill()
+    says(dabbawal("restore", flags[1], "restored"), "applied 1 later erasure")
+    data = dabbawal("export", "./restored")
+    assert "stays" in data and "secret" not in data, data
+
+
+@clock.controlled()
+def an_erasure_is_in_doubt_while_the_archive_fails(node):
+    flags = rarely_archiving(node.processes)
+    node.start(*flags).set("customer", "secret")
+    dabbawal("backup", flags[1], "--from", node.resp)
+    obstacle = block_records(node)
+    assert erase_past_the_timeout(node, "customer").wait(PATIENCE_S) == 1
+    erasure = IN_DOUBT.search(output())[1]
+    says(output(), "a restore can bring its keys back", f"that {erasure} completes")
+    assert node.call("GET", "customer") is None
+    obstacle.unlink()
+    await_("the record", (obstacle / erasure).exists)
+
+
+def older_copies_of_all_shards_do_not_bring_a_key_back(processes):
+    shards = Shards(processes, *rarely_archiving(processes))
+    a, b = shards.start("a", "b")
+    shards.move("8192-16383", b)
+    b.call("MSET", HIGH, "secret", f"{HIGH}other", "stays")
+    nodes = a.primary, b.primary
+    for node in nodes:
+        shutil.copytree(node.stop().dir, f"copy-{node.name}")
+    for node in nodes:
+        node.start()
+    shards.await_agreement()
+    dabbawal("erase", a.addresses, HIGH)
+    for node in nodes:
+        shutil.rmtree(node.kill().dir)
+        shutil.copytree(f"copy-{node.name}", node.dir)
+        dabbawal("declare-copy", node.dir)
+    for node in nodes:
+        node.start()
+    shard("confirm", a, b)
+    assert b.call("MGET", HIGH, f"{HIGH}other") == [None, "stays"]
+
+
+def shards_with_a_blocked_archive(processes):
+    """The command erases on a first."""
+    shards = Shards(processes, archive=True)
+    a, b = shards.start("a", "b")
+    shards.move("8192-16383", b)
+    a.call("SET", f"u:{LOW}", "secret")
+    b.call("SET", f"u:{HIGH}", "secret")
+    a.primary.await_archived()
+    await_("the record of the first shard", lambda: any(pathlib.Path("archive-a").glob("*/erasures/*")))
+    return a, b, block_records(a.primary, "archive-a")
+
+
+@clock.controlled()
+def one_failing_archive_does_not_keep_the_keys_on_other_shards(processes):
+    a, b, obstacle = shards_with_a_blocked_archive(processes)
+    assert erase_past_the_timeout(a.primary, "--prefix", "u:").wait(PATIENCE_S) == 1
+    says(output(), "shard a", "a restore can bring its keys back")
+    assert a.call("GET", f"u:{LOW}") is None and b.call("GET", f"u:{HIGH}") is None
+    erasure = re.search(r"that (a=\w+,b=\w+) completes", output())[1]
+    obstacle.unlink()
+    eventually("the erasure to complete", lambda: json.loads(dabbawal("erasure", "status", a.addresses, erasure, "--json")),
+               lambda report: report["state"] == "complete")
+
+
+@clock.controlled()
+def a_waiting_command_outlasts_the_failure_of_an_archive(processes):
+    a, _, obstacle = shards_with_a_blocked_archive(processes)
+    command = erase_past_the_timeout(a.primary, "--prefix", "u:", "--wait")
+    await_("the reason", lambda: "waiting for the archive" in output())
+    obstacle.unlink()
+    assert command.wait(PATIENCE_S) == 0
+    says(output(), "warning: shard a", "  complete")
+
+
+play(a_restore_has_an_erasure_that_has_just_succeeded, an_erasure_is_in_doubt_while_the_archive_fails,
+     older_copies_of_all_shards_do_not_bring_a_key_back, one_failing_archive_does_not_keep_the_keys_on_other_shards,
+     a_waiting_command_outlasts_the_failure_of_an_archive)
