@@ -449,12 +449,13 @@ static int explain_outcome(int rc, const struct request *q) {
 }
 
 /* If all nodes are lost or rolled back, only the archive's record keeps the keys from returning. */
-static int await_archive(dw_engine *e, const dw_write_options *options, dw_lsn lsn) {
-  const int rc = engine_await_archived_records(e, lsn, options ? options->timeout_ms : 0);
+static int await_archive(dw_engine *e, const dw_write_options *options, const struct awaited_commit *c) {
+  const int rc =
+      engine_await_archived_records(e, (dw_point){.epoch = c->epoch, .lsn = c->lsn}, options ? options->timeout_ms : 0);
   if (rc == DW_OK) return rc;
   dw_fail_prefix(rc, "the erasure is recorded and continues, but until the archive has its record, a restore can bring "
                      "its keys back");
-  return dw_fail_in_doubt(rc, lsn);
+  return dw_fail_in_doubt(rc, c->lsn);
 }
 
 int erasure_purge_files(dw_engine *e) {
@@ -481,7 +482,7 @@ int erasure_erase_part(dw_engine *e, const dw_write_options *wo, const void *key
                       .record = {.stage = ERASURE_DELETED}};
   const unsigned call = engine_call_begin(e);
   int rc = explain_outcome(erase(e, wo, &q), &q);
-  if (rc == DW_OK) rc = await_archive(e, wo, q.commit.lsn);
+  if (rc == DW_OK) rc = await_archive(e, wo, &q.commit);
   if (out) *out = (dw_erasure){0};
   if (out && q.commit.lsn) describe(&q.record, &(struct erasure_facts){0}, out);
   engine_call_end(e, call);

@@ -107,34 +107,40 @@ void engine_archived(dw_engine *e, const struct archived *now) {
   engine_unlock(e);
 }
 
-void engine_set_archived_records(dw_engine *e, dw_lsn lsn) {
+REQUIRES_MU static bool has_records(const dw_engine *e, dw_point upto) {
+  return e->archiving.records.epoch == upto.epoch && e->archiving.records.lsn >= upto.lsn;
+}
+
+void engine_set_archived_records(dw_engine *e, dw_point upto) {
   engine_lock(e);
-  if (lsn > e->archiving.records_lsn) pipeline_moved(e);
-  e->archiving.records_lsn = lsn;
+  if (!has_records(e, upto)) pipeline_moved(e);
+  e->archiving.records = upto;
+  e->archiving.is_overdue = false;
   engine_unlock(e);
 }
 
 dw_lsn engine_archived_records(dw_engine *e) {
   engine_lock(e);
-  const dw_lsn lsn = e->archiving.records_lsn;
+  const dw_lsn lsn = e->archiving.records.epoch == e->applied.epoch ? e->archiving.records.lsn : 0;
   engine_unlock(e);
   return lsn;
 }
 
-int engine_await_archived_records(dw_engine *e, dw_lsn lsn, uint32_t timeout_ms) {
-  const struct archiving *a = &e->archiving;
+int engine_await_archived_records(dw_engine *e, dw_point commit, uint32_t timeout_ms) {
+  struct archiving *a = &e->archiving;
   if (!a->thread) return DW_OK;
   const uint64_t wait_ms = greatest(timeout_ms ? timeout_ms : e->tuned.ack_timeout_ms, RECORDS_WAIT_MIN_MS);
   const uint64_t until_ns = env_mono_ns(e->env) + wait_ms * NS_PER_MS;
   service_wake(a->thread);
   engine_lock(e);
-  while (a->records_lsn < lsn && !e->stopping && pipeline_wait_moved(e, until_ns)) continue;
-  const bool is_archived = a->records_lsn >= lsn, is_stopping = e->stopping;
+  bool is_in_time = !a->is_overdue;
+  while (is_in_time && !has_records(e, commit) && !e->stopping) is_in_time = pipeline_wait_moved(e, until_ns);
+  const bool is_archived = has_records(e, commit), is_stopping = e->stopping;
+  if (!is_archived) a->is_overdue = true;
   engine_unlock(e);
   if (is_archived) return DW_OK;
-  if (is_stopping) return dw_fail(DW_CLOSED, "the engine is closing");
-  return dw_fail(DW_TIMEOUT, "the archive has not stored it within %" PRIu64 " seconds; see this node's log",
-                 wait_ms / 1000);
+  return is_stopping ? dw_fail(DW_CLOSED, "the engine is closing")
+                     : dw_fail(DW_TIMEOUT, "the archive is failing or too slow; see this node's log");
 }
 
 void engine_archive_gaps(dw_engine *e, const struct archive_gaps *gaps) {

@@ -41,14 +41,15 @@ struct archived {
 };
 void engine_archived(dw_engine *, const struct archived *);
 
-/* The archiver also stores some records outside the log, as soon as they are applied. These set and return the LSN up
- * to which the archive has them. */
-void engine_set_archived_records(dw_engine *, dw_lsn);
-dw_lsn engine_archived_records(dw_engine *);
-/* Wakes the archiver, and waits until it reports this LSN, which must be applied. Returns DW_OK at once if no archiver
- * runs. The timeout is that of a write, where 0 means the default, but at least 10 seconds. Errors: DW_TIMEOUT,
+/* The archiver also stores some records outside the log, as soon as they are applied. After each successful check, it
+ * reports up to which LSN of the applied epoch the archive has them. */
+void engine_set_archived_records(dw_engine *, dw_point);
+dw_lsn engine_archived_records(dw_engine *); /* that LSN, or 0 if the epoch has changed since */
+/* Wakes the archiver, and waits until it reports this commit, which must be applied. Returns DW_OK at once if no
+ * archiver runs. The timeout is that of a write, where 0 means the default, but at least 10 seconds. After a timeout,
+ * calls fail at once until the next report, so that an outage does not occupy the callers' threads. Errors: DW_TIMEOUT,
  * DW_CLOSED. */
-int engine_await_archived_records(dw_engine *, dw_lsn, uint32_t timeout_ms);
+int engine_await_archived_records(dw_engine *, dw_point commit, uint32_t timeout_ms);
 
 /* Ranges of the log that are missing from the archive. */
 struct archive_gaps {
@@ -76,7 +77,8 @@ struct archiving { /* guarded by the engine's mutex, except for `archiver` and `
   struct archived archived;
   struct archive_gaps gaps;
   uint64_t headroom_bytes, bytes_per_s;
-  dw_lsn records_lsn;
+  dw_point records;
+  bool is_overdue; /* a wait for the records has timed out since the last report */
   void *archiver;
   struct service *thread;
 };

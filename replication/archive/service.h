@@ -1,6 +1,6 @@
 /* The two threads that a node runs when dw_options.archive is set. One uploads the log (archiver_run.h) and the
- * other does maintenance (maintenance.h), so that a merge or a base backup never delays uploads. Of the node's
- * other calls, only an erasure waits for them. */
+ * other does maintenance (maintenance.h), so that a merge or a base backup never delays uploads. Apart from
+ * these threads, only an erasure waits for the archive. */
 #ifndef DW_ARCHIVE_SERVICE_H
 #define DW_ARCHIVE_SERVICE_H
 

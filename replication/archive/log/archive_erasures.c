@@ -79,11 +79,16 @@ static int put_object(struct bucket *bucket, const struct archive_name name, con
   return rc == DW_LOCKED ? DW_OK : rc; /* another node was faster */
 }
 
-int archive_erasures_find(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *id) {
+/* A denied read does not show whether the object exists, so the caller chooses that result. */
+static int probe(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *id, int if_unreadable) {
   struct buf first_byte = {0};
   const int rc = bucket_get_range(bucket, record_name(cluster, id).text, 0, 1, &first_byte);
   buf_free(&first_byte);
-  return unreadable_explain(bucket, rc) ? DW_OK : rc;
+  return unreadable_explain(bucket, rc) ? if_unreadable : rc;
+}
+
+int archive_erasures_find(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *id) {
+  return probe(bucket, cluster, id, DW_OK);
 }
 
 static bool parse_name(const char *at, struct erasure_name *name) {
@@ -114,6 +119,20 @@ int archive_erasures_list_all(struct bucket *bucket, const struct hash128 *clust
   return bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, add_any_name, names);
 }
 
+static int by_name(const void *a, const void *b) {
+  return memcmp(a, b, sizeof(struct erasure_name));
+}
+
+static int list_sorted(struct bucket *bucket, const struct hash128 *cluster, struct buf *names) {
+  const int rc = archive_erasures_list_all(bucket, cluster, names);
+  if (names->len) qsort(names->data, names->len / sizeof(struct erasure_name), sizeof(struct erasure_name), by_name);
+  return rc;
+}
+
+static bool is_listed(const struct buf *sorted, struct erasure_name name) {
+  return sorted->len && bsearch(&name, sorted->data, sorted->len / sizeof name, sizeof name, by_name);
+}
+
 /* ---- the node's own archive ------------------------------------------------------------------------ */
 
 /* The key ring goes first, so that a restore that finds the object also finds its key. */
@@ -123,9 +142,9 @@ static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *clu
   struct hash128 name = r->id;
   /* Objects never change, so each wider scope gets its own. */
   if (r->widened) put_u64(name.b, get_u64(name.b) ^ hash64(r->scope.bytes, r->scope.n));
-  int rc = archive_erasures_find(bucket, cluster, &r->id);
+  int rc = probe(bucket, cluster, &r->id, DW_NOT_FOUND);
   if (rc == DW_OK && r->widened)
-    rc = archive_erasures_find(bucket, cluster, &name);
+    rc = probe(bucket, cluster, &name, DW_NOT_FOUND);
   else
     name = r->id;
   if (rc != DW_NOT_FOUND) return rc;
@@ -133,6 +152,21 @@ static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *clu
   rc = encode_object(e, r, &history, &object);
   if (rc == DW_OK) rc = archive_keys_update(bucket, cluster, encryption_ring(e), keys);
   return rc ? rc : put_object(bucket, record_name(cluster, &name), object.bytes, object.n);
+}
+
+/* After a start or a failover, all erasures count as changed. A request for each of them would delay a new one. */
+static int upload_changed(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster,
+                          const struct erasure_set *changed, struct archived_erasures *a) {
+  const size_t count = erasure_set_count(changed);
+  struct buf stored = {};
+  int rc = !a->lsn && count > 1 ? list_sorted(bucket, cluster, &stored) : DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < count; i++) {
+    const struct erasure *r = erasure_set_at(changed, i);
+    const bool is_new = r->recorded_lsn > a->lsn && !is_listed(&stored, (struct erasure_name){*cluster, r->id});
+    if (is_new || r->widened) rc = upload(e, bucket, cluster, r, &a->keys);
+  }
+  buf_free(&stored);
+  return rc;
 }
 
 /* An unconfirmed shard, or a cluster that has left, may be a copy for tests. Its erasures must not apply to the
@@ -167,16 +201,12 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
   engine_positions(e, &now);
   if (map_changes != a->map_changes) a->map_lsn = now.tail.lsn; /* a shard map takes effect before it is applied */
   a->map_changes = map_changes;
-  if (now.applied.epoch != a->epoch)
-    engine_set_archived_records(e, a->lsn = 0); /* a failover may have reused the LSNs */
+  if (now.applied.epoch != a->epoch) a->lsn = 0; /* a failover may have reused the LSNs */
   a->epoch = now.applied.epoch;
   dw_lsn lsn = a->lsn;
   if (a->failing && env_mono_ns(env) < a->retry_ns) return;
   int rc = erasures_changed(e, NULL, &lsn, &changed);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&changed); i++) {
-    const struct erasure *r = erasure_set_at(&changed, i);
-    if (r->recorded_lsn > a->lsn || r->widened) rc = upload(e, bucket, cluster, r, &a->keys);
-  }
+  if (rc == DW_OK) rc = upload_changed(e, bucket, cluster, &changed, a);
   if (rc == DW_OK && a->map_lsn && now.applied.lsn >= least(a->map_lsn, now.tail.lsn) &&
       (rc = upload_inherited(e, bucket, cluster, &a->inherited)) == DW_OK)
     a->map_lsn = 0;
@@ -185,7 +215,9 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
     engine_log(e, DW_LOG_WARN, "cannot archive the record of an erasure; will retry: %s", dw_error_keep().text);
   a->failing = rc != DW_OK;
   a->retry_ns = env_mono_ns(env) + RETRY_NS;
-  if (rc == DW_OK) engine_set_archived_records(e, a->lsn = lsn);
+  if (rc) return;
+  a->lsn = lsn;
+  engine_set_archived_records(e, (dw_point){.epoch = a->epoch, .lsn = lsn});
 }
 
 /* ---- the archive of a backup ----------------------------------------------------------------------- */
@@ -238,10 +270,6 @@ int archive_erasures_export(dw_engine *e, uint64_t cursor, struct buf *page) {
   return rc;
 }
 
-static int by_name(const void *a, const void *b) {
-  return memcmp(a, b, sizeof(struct erasure_name));
-}
-
 static int malformed_page(void) {
   return dw_fail(DW_CORRUPT, "the node's list of erasures is malformed");
 }
@@ -255,17 +283,14 @@ int archive_erasures_import(struct bucket *bucket, const struct hash128 *cluster
   if (get_u64(next.data) && get_u64(next.data) <= header->cursor) return malformed_page();
   *header = (struct erasure_page_header){get_u64(next.data), get_u64(next.data + 8), next.data[16] != 0};
   int rc = ring.n ? archive_keys_put_if_new(bucket, cluster, ring.data, ring.n) : DW_OK;
-  if (rc == DW_OK && rest.n) rc = archive_erasures_list_all(bucket, cluster, &stored);
-  const size_t count = stored.len / sizeof name;
-  if (count) qsort(stored.data, count, sizeof name, by_name);
+  if (rc == DW_OK && rest.n) rc = list_sorted(bucket, cluster, &stored);
   while (rc == DW_OK && rest.n) {
     if (!take_bytes(&rest, &id) || id.n != sizeof name.id || !take_bytes(&rest, &object)) {
       rc = malformed_page();
       break;
     }
     memcpy(name.id.b, id.data, id.n);
-    if (!count || !bsearch(&name, stored.data, count, sizeof name, by_name))
-      rc = put_object(bucket, record_name(cluster, &name.id), object.data, object.n);
+    if (!is_listed(&stored, name)) rc = put_object(bucket, record_name(cluster, &name.id), object.data, object.n);
   }
   buf_free(&stored);
   return rc;

@@ -47,7 +47,7 @@ int archive_erasures_export(dw_engine *, uint64_t cursor, struct buf *page);
 int archive_erasures_import(struct bucket *, const struct hash128 *cluster, const struct buf *page,
                             struct erasure_page_header *);
 
-/* Returns DW_OK if the archive has this record, or DW_NOT_FOUND. */
+/* Returns DW_OK if the archive has this record or refuses to read it, or DW_NOT_FOUND. */
 int archive_erasures_find(struct bucket *, const struct hash128 *cluster, const struct hash128 *id);
 /* Like archive_erasures_find, but a record that a restore could not read counts as missing. One whose data key is not
  * in the ring cannot be checked, and counts as present. */

@@ -16,7 +16,12 @@ static int choose_tag(struct erasure_rounds *r) {
   return rc;
 }
 
+/* A doubt is tolerable only if each shard has a single part. Otherwise the parts that the id names could complete
+ * although another one is lost. */
 static int erase_on_shard(const struct deployed_shard *s, struct erasure_rounds *r, bool is_reported) {
+  const bool is_repeat = erasure_parts_find(&r->parts, s->entry.name) != NULL;
+  if (is_repeat && r->doubt.text[0]) return dw_fail_again(r->doubt.rc, &r->doubt);
+  r->has_repeated |= is_repeat;
   const char *kind = r->is_prefix ? "PREFIX" : "KEY", *tag = r->tag[0] ? r->tag : NULL;
   struct begun_erasure part;
   int rc = erasure_begin(s->primary, WORDS("DW.ERASE", kind, r->name, "SHARD", tag), &part);
@@ -25,7 +30,7 @@ static int erase_on_shard(const struct deployed_shard *s, struct erasure_rounds 
     rc = erasure_begin(s->primary, WORDS("DW.ERASE", kind, r->name, "SHARD"), &part);
   }
   if (rc) dw_fail_prefix(rc, "shard %s", s->entry.name);
-  if (rc && !part.id[0]) return rc;
+  if (rc && (!part.id[0] || r->has_repeated)) return rc;
   if (rc && !r->doubt.text[0]) r->doubt = dw_error_keep();
   r->may_have_found_keys |= !part.has_no_keys;
   return is_reported ? erasure_parts_set(&r->parts, s->entry.name, part.id, part.lsn) : DW_OK;

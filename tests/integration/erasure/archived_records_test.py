@@ -2,15 +2,17 @@
 # test: asan
 
 import json
+import os
 import pathlib
 import re
 import shutil
+import signal
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import IN_DOUBT, erasures
-from nodes import dabbawal
+from markers import IN_DOUBT
+from nodes import Node, dabbawal
 from processes import PATIENCE_S, await_, eventually
 from scenes import play, says
 from shard_cli import HIGH, LOW, shard
@@ -22,18 +24,23 @@ def rarely_archiving(processes):
     return "--archive", f"file://{processes.dir}/archive", "--archive-interval", "1m"
 
 
-def block_records(node, archive="archive"):
-    """Returns a file that takes the place of the records' directory."""
-    obstacle = pathlib.Path(archive, node.status()["cluster_id"], "erasures")
-    shutil.rmtree(obstacle, ignore_errors=True)
-    obstacle.touch()
-    return obstacle
+class UnprivilegedNode(Node):
+    """It obeys the modes of files, even if the test runs as root."""
+
+    def command(self, *flags):
+        prefix = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+        return [*prefix, *super().command(*flags)]
+
+
+def begin_to_erase(node, *words):
+    """Returns the command, which is waiting for the node's archive."""
+    command = node.processes.run("erase", "dabbawal", "erase", node.address, *words)
+    node.await_log("cannot archive the record of an erasure")
+    return command
 
 
 def erase_past_the_timeout(node, *words):
-    """Returns the command, which may still run."""
-    command = node.processes.run("erase", "dabbawal", "erase", node.address, *words)
-    node.await_log("cannot archive the record of an erasure")
+    command = begin_to_erase(node, *words)
     clock.skip(10)
     return command
 
@@ -54,17 +61,23 @@ def a_restore_has_an_erasure_that_has_just_succeeded(node):
 
 
 @clock.controlled()
-def an_erasure_is_in_doubt_while_the_archive_fails(node):
-    flags = rarely_archiving(node.processes)
-    node.start(*flags).set("customer", "secret")
-    dabbawal("backup", flags[1], "--from", node.resp)
-    obstacle = block_records(node)
-    assert erase_past_the_timeout(node, "customer").wait(PATIENCE_S) == 1
-    erasure = IN_DOUBT.search(output())[1]
-    says(output(), "a restore can bring its keys back", f"that {erasure} completes")
-    assert node.call("GET", "customer") is None
-    obstacle.unlink()
-    await_("the record", (obstacle / erasure).exists)
+def erasures_are_in_doubt_while_the_archive_denies_access(processes):
+    node = UnprivilegedNode(processes, "node").start(*rarely_archiving(processes))
+    node.call("MSET", "first", "secret", "second", "secret")
+    node.call("DW.ERASE", "KEY", "creates the directory")
+    (records,) = pathlib.Path("archive").glob("*/erasures")
+    records.chmod(0)
+    assert erase_past_the_timeout(node, "first").wait(PATIENCE_S) == 1
+    first = IN_DOUBT.search(output())[1]
+    says(output(), "a restore can bring its keys back", f"that {first} completes")
+    with node.connect() as client:
+        client.call("DW.MODE", "DEFAULT", "TIMEOUT", 3600000)
+        second = IN_DOUBT.search(str(client.ask("DW.ERASE", "KEY", "second")))[1]  # it does not wait again
+    assert node.call("DBSIZE") == 0
+    records.chmod(0o750)
+    await_("the records", lambda: (records / first).exists() and (records / second).exists())
+    eventually("a certain erasure", lambda: str(node.ask("DW.ERASE", "KEY", "third")), lambda reply: reply.startswith("{"))
+    node.restart().call("DW.ERASE", "KEY", "after a start")
 
 
 def older_copies_of_all_shards_do_not_bring_a_key_back(processes):
@@ -90,7 +103,7 @@ def older_copies_of_all_shards_do_not_bring_a_key_back(processes):
 
 
 def shards_with_a_blocked_archive(processes):
-    """The command erases on a first."""
+    """A file takes the place of the records' directory of a, where the command erases first."""
     shards = Shards(processes, archive=True)
     a, b = shards.start("a", "b")
     shards.move("8192-16383", b)
@@ -98,7 +111,10 @@ def shards_with_a_blocked_archive(processes):
     b.call("SET", f"u:{HIGH}", "secret")
     a.primary.await_archived()
     await_("the record of the first shard", lambda: any(pathlib.Path("archive-a").glob("*/erasures/*")))
-    return a, b, block_records(a.primary, "archive-a")
+    (obstacle,) = pathlib.Path("archive-a").glob("*/erasures")
+    shutil.rmtree(obstacle)
+    obstacle.touch()
+    return a, b, obstacle
 
 
 @clock.controlled()
@@ -123,6 +139,19 @@ def a_waiting_command_outlasts_the_failure_of_an_archive(processes):
     says(output(), "warning: shard a", "  complete")
 
 
-play(a_restore_has_an_erasure_that_has_just_succeeded, an_erasure_is_in_doubt_while_the_archive_fails,
+@clock.controlled()
+def a_doubt_is_an_error_if_a_move_requires_further_parts(processes):
+    a, b, _ = shards_with_a_blocked_archive(processes)
+    command = begin_to_erase(a.primary, "--prefix", "u:", "--wait")
+    command.send_signal(signal.SIGSTOP)
+    b.call("DW.SHARD", "PLAN", 0)
+    b.await_status("the move", lambda status: not status["planned_slots"])
+    clock.skip(10)
+    command.send_signal(signal.SIGCONT)
+    assert command.wait(PATIENCE_S) == 1
+    says(output(), "shard a", "until the archive has its record", "may not cover all shards")
+
+
+play(a_restore_has_an_erasure_that_has_just_succeeded, erasures_are_in_doubt_while_the_archive_denies_access,
      older_copies_of_all_shards_do_not_bring_a_key_back, one_failing_archive_does_not_keep_the_keys_on_other_shards,
-     a_waiting_command_outlasts_the_failure_of_an_archive)
+     a_waiting_command_outlasts_the_failure_of_an_archive, a_doubt_is_an_error_if_a_move_requires_further_parts)
