@@ -13,6 +13,7 @@
 #include "engine/log_readers/log_readers.h"
 #include "engine/lifecycle/store_copies.h"
 #include "engine/lifecycle/store_reopen.h"
+#include "engine/maintenance/archive_hooks.h"
 #include "engine/maintenance/log_purge.h"
 #include "engine/role/diverged.h"
 #include "engine/shard/shard.h"
@@ -159,6 +160,12 @@ static int await_copies(dw_engine *e, struct purge *p, struct erasure_reason *re
   return rc || !holder ? rc : waits(reason, holder);
 }
 
+/* The primary awaits its own archive, but this node may have another one. */
+static int await_archive(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  const bool is_missing = engine_options(e)->archive && engine_archived_records(e) < p->target_lsn;
+  return is_missing && !engine_is_primary(e) ? waits(reason, "the archive to store the record of the erasure") : DW_OK;
+}
+
 /* Otherwise a power failure could bring back a deleted file. Writing the record syncs the data directory itself. */
 static int sync_deletions(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
   struct env *env = engine_env(e);
@@ -198,8 +205,9 @@ static int save_record(dw_engine *e, struct purge *p, struct erasure_reason *rea
   return env_write_file_atomic(engine_env(e), engine_dir(e), PURGED_FILE, bytes, sizeof bytes);
 }
 
-static step_fn *const steps[] = {begin_segment,  reopen_store, rewrite_store, reopen_store,   restart_copies,
-                                 erase_diverged, trim_log,     await_copies,  sync_deletions, save_record};
+static step_fn *const steps[] = {begin_segment,  reopen_store,   rewrite_store, reopen_store,
+                                 restart_copies, erase_diverged, trim_log,      await_copies,
+                                 await_archive,  sync_deletions, save_record};
 #define STEPS (sizeof steps / sizeof *steps)
 
 void purge_run(dw_engine *e, dw_lsn cleaned_lsn, struct erasure_reason *reason) {

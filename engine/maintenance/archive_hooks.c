@@ -139,8 +139,9 @@ int engine_await_archived_records(dw_engine *e, dw_point commit, uint32_t timeou
   if (!is_archived) a->is_overdue = true;
   engine_unlock(e);
   if (is_archived) return DW_OK;
-  return is_stopping ? dw_fail(DW_CLOSED, "the engine is closing")
-                     : dw_fail(DW_TIMEOUT, "the archive is failing or too slow; see this node's log");
+  return is_stopping
+             ? dw_fail(DW_CLOSED, "the engine is closing")
+             : dw_fail(DW_TIMEOUT, "the archive does not answer, or fails with an error that this node has logged");
 }
 
 void engine_archive_gaps(dw_engine *e, const struct archive_gaps *gaps) {

@@ -4,10 +4,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "dabbawal_admin.h"
 #include "engine/core/access.h"
 #include "engine/erasure/lost.h"
 #include "engine/role/quorum.h"
 #include "engine/role/withhold.h"
+#include "engine/shard/shard.h"
 #include "replication/archive/backup/backup.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
@@ -75,10 +77,20 @@ static void apply(dw_engine *e, struct lost_at_start *lost) {
   }
 }
 
+/* Returns true once for each epoch that a copy has begun. A shard needs no search, because it serves nothing until its
+ * confirmation has made one. */
+static bool has_new_epoch_of_copy(struct erasure_check *c) {
+  struct epoch_record last;
+  if (!engine_is_primary(c->engine) || !engine_last_epochs(c->engine, &last, 1) || last.epoch == c->epoch) return false;
+  c->epoch = last.epoch;
+  return last.gap == DW_GAP_COPY && !shard_in_use(c->engine);
+}
+
 void erasure_check_at_start(struct erasure_check *c, dw_engine *e) {
   struct env *env = engine_env(e);
   c->engine = e;
   service_init(&c->thread, env);
+  const bool is_copy = has_new_epoch_of_copy(c);
   c->pending = engine_is_primary(e) && engine_epochs(e, NULL, 0) > 1;
   if (!c->pending || backup_open_bucket(e, engine_options(e)->archive, &c->bucket)) return;
   if (service_start(&c->thread, search, c, "dw-erasures")) return;
@@ -86,17 +98,21 @@ void erasure_check_at_start(struct erasure_check *c, dw_engine *e) {
   if (c->reachable) service_await_end(&c->thread, env_mono_ns(env) + SEARCH_NS);
   bucket_cancel(c->bucket);
   c->pending = !c->finished;
-  if (!c->pending) apply(e, &c->found);
+  if (!c->pending)
+    apply(e, &c->found);
+  else if (is_copy)
+    engine_log(e, DW_LOG_WARN, "this node runs on a copy, and may serve erased keys until it can read its archive");
 }
 
 void erasure_check_retry(struct erasure_check *c, struct bucket *bucket) {
   struct lost_at_start lost = {0};
+  c->pending |= has_new_epoch_of_copy(c);
   if (!c->pending) return;
   const struct hash128 cluster = engine_cluster_id(c->engine);
   c->pending = engine_is_primary(c->engine) && lost_erasures_at_start(c->engine, bucket, &cluster, &lost) != DW_OK;
   /* A link brings another cluster's erasure again, which an ordinary power failure can lose. */
   if (!leave_to_operator(c->engine, &lost) && lost.any_own && !leave_to_successor(c->engine, &lost))
-    withhold(c->engine, &lost, "Restart this node, which applies it");
+    withhold(c->engine, &lost, "Restart this node, which applies it, or restore from the archive");
   buf_free(&lost.set.bytes);
 }
 

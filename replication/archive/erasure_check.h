@@ -1,6 +1,6 @@
 /* After its start, a primary searches its archive for erasures that the start has lost (engine/erasure/lost.h). It
  * applies them if the archive answers before the node has users. If it finds one later, or does not know that it runs
- * on a copy, it withholds its data until it is restarted. */
+ * on a copy, it withholds its data until it is restarted. A copy that is promoted searches too. */
 #ifndef DW_ARCHIVE_ERASURE_CHECK_H
 #define DW_ARCHIVE_ERASURE_CHECK_H
 
@@ -9,7 +9,8 @@
 
 struct erasure_check {
   dw_engine *engine;
-  bool pending; /* the archive has not answered yet */
+  bool pending;   /* the archive has not answered yet */
+  uint64_t epoch; /* the last one in which it has seen this node as the primary */
 
   /* The first search has its own thread, so that an archive that hangs cannot block the start. */
   struct service thread;

@@ -31,6 +31,7 @@ struct archive_service {
   pthread_mutex_t mu;         /* guards the rest */
   struct archiver_state turn; /* what the archiver thread passes to the maintenance thread */
   bool met;                   /* the maintenance thread has been woken once */
+  bool was_primary;           /* at the last step; a promotion wakes that thread for the erasure check */
   bool log_lost;              /* maintenance found a loss, so the archiver must find the end of the archive again */
 };
 
@@ -42,7 +43,9 @@ static void notify_maintenance(struct archive_service *s, uint64_t *beginnings) 
   s->turn = (struct archiver_state){d->log.cluster, d->machine.archived.epoch,
                                     archiver_should_maintain(&d->machine, &d->log, env_mono_ns(s->env)),
                                     archiver_tip(&d->machine)};
-  if (*beginnings == d->beginnings && (s->met || !d->machine.archived.known)) return;
+  const bool is_promoted = d->log.primary && !s->was_primary;
+  s->was_primary = d->log.primary;
+  if (*beginnings == d->beginnings && !(d->machine.archived.known && (!s->met || is_promoted))) return;
   *beginnings = d->beginnings;
   s->met = true;
   service_wake(&s->maintenance_thread);

@@ -11,7 +11,7 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import IN_DOUBT
+from markers import IN_DOUBT, archive_flags, await_complete, await_reason, erase, erasures
 from nodes import Node, dabbawal
 from processes import PATIENCE_S, await_, eventually
 from scenes import play, says
@@ -78,6 +78,44 @@ def erasures_are_in_doubt_while_the_archive_denies_access(processes):
     await_("the records", lambda: (records / first).exists() and (records / second).exists())
     eventually("a certain erasure", lambda: str(node.ask("DW.ERASE", "KEY", "third")), lambda reply: reply.startswith("{"))
     node.restart().call("DW.ERASE", "KEY", "after a start")
+
+
+def an_erasure_stays_open_until_the_archive_of_a_follower_has_it(primary, follower):
+    primary.start().set("customer", "secret")
+    follower.start("--primary", primary.listen, *archive_flags(follower))
+    primary.await_followers(1, counting=False)
+    follower.await_archived(primary.status()["commit_lsn"])
+    obstacle = pathlib.Path("archive", primary.status()["cluster_id"], "erasures")
+    obstacle.touch()
+    erasure = erase(primary, "customer")
+    await_reason(follower, "the archive to store the record")
+    assert "has purged its files" not in follower.log() and erasures(primary)[0]["state"] == "purging"
+    obstacle.unlink()
+    await_complete(primary)
+    assert (obstacle / erasure).exists()
+
+
+def a_promoted_copy_stops_serving_erased_keys(primary, follower):
+    flags = archive_flags(primary)
+    primary.start(*flags).call("MSET", "customer", "secret", "other", "stays")
+    follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    shutil.copytree(follower.stop().dir, "copy")
+    follower.start()
+    erase(primary, "customer")
+    await_complete(primary)
+    primary.kill()
+    shutil.rmtree(follower.kill().dir)
+    dabbawal("declare-copy", shutil.copytree("copy", follower.dir))
+    dabbawal("promote", follower.start().resp, "--force", "--timeout", "30s", code=None)  # it may see the node stop serving
+    says(eventually("a refusal", lambda: follower.ask("GET", "customer"), lambda reply: reply != "secret"), "STALE", "Restart this node")
+    assert follower.restart(*flags).call("MGET", "customer", "other") == [None, "stays"]
+
+
+def a_copy_warns_if_it_cannot_read_its_archive(node):
+    node.start(*archive_flags(node)).await_archived(node.set("k", "v"))
+    dabbawal("declare-copy", node.stop().dir)
+    pathlib.Path("archive").rename("unmounted")
+    node.start().await_log("may serve erased keys until it can read its archive")
 
 
 def older_copies_of_all_shards_do_not_bring_a_key_back(processes):
@@ -153,5 +191,6 @@ def a_doubt_is_an_error_if_a_move_requires_further_parts(processes):
 
 
 play(a_restore_has_an_erasure_that_has_just_succeeded, erasures_are_in_doubt_while_the_archive_denies_access,
-     older_copies_of_all_shards_do_not_bring_a_key_back, one_failing_archive_does_not_keep_the_keys_on_other_shards,
+     an_erasure_stays_open_until_the_archive_of_a_follower_has_it, a_promoted_copy_stops_serving_erased_keys,
+     a_copy_warns_if_it_cannot_read_its_archive, older_copies_of_all_shards_do_not_bring_a_key_back, one_failing_archive_does_not_keep_the_keys_on_other_shards,
      a_waiting_command_outlasts_the_failure_of_an_archive, a_doubt_is_an_error_if_a_move_requires_further_parts)
