@@ -104,15 +104,34 @@ void erasure_check_at_start(struct erasure_check *c, dw_engine *e) {
     engine_log(e, DW_LOG_WARN, "this node runs on a copy, and may serve erased keys until it can read its archive");
 }
 
+/* A link brings another cluster's erasure again, which an ordinary power failure can lose. */
+static void withhold_late(dw_engine *e, const struct lost_at_start *lost) {
+  if (!leave_to_operator(e, lost) && lost->any_own && !leave_to_successor(e, lost))
+    withhold(e, lost, "Restart this node, which applies it, or restore from the archive");
+}
+
+/* With automatic failover, withholding would only cause an outage. A later election counts as a failover, whose
+ * winner serves the keys again. */
+static void log_served_keys(dw_engine *e, const struct lost_at_start *lost) {
+  if (lost->doubtful[0] || lost->any_own)
+    engine_log(e, DW_LOG_ERROR,
+               "this cluster runs on a copy that lacks an erasure which its archive has, so it may serve erased keys. "
+               "Erase them again; 'dabbawal doctor --compliance' lists the erasures");
+}
+
 void erasure_check_retry(struct erasure_check *c, struct bucket *bucket) {
   struct lost_at_start lost = {0};
-  c->pending |= has_new_epoch_of_copy(c);
+  if (has_new_epoch_of_copy(c) && !c->pending) {
+    c->pending = true;
+    c->only_logs = engine_has_lease(c->engine) || !engine_lease_holds(c->engine); /* the node has a coordinator */
+  }
   if (!c->pending) return;
   const struct hash128 cluster = engine_cluster_id(c->engine);
   c->pending = engine_is_primary(c->engine) && lost_erasures_at_start(c->engine, bucket, &cluster, &lost) != DW_OK;
-  /* A link brings another cluster's erasure again, which an ordinary power failure can lose. */
-  if (!leave_to_operator(c->engine, &lost) && lost.any_own && !leave_to_successor(c->engine, &lost))
-    withhold(c->engine, &lost, "Restart this node, which applies it, or restore from the archive");
+  if (c->only_logs)
+    log_served_keys(c->engine, &lost);
+  else
+    withhold_late(c->engine, &lost);
   buf_free(&lost.set.bytes);
 }
 

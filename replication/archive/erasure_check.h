@@ -10,6 +10,7 @@
 struct erasure_check {
   dw_engine *engine;
   bool pending;   /* the archive has not answered yet */
+  bool only_logs; /* the search follows an automatic promotion */
   uint64_t epoch; /* the last one in which it has seen this node as the primary */
 
   /* The first search has its own thread, so that an archive that hangs cannot block the start. */
