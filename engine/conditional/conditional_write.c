@@ -5,8 +5,7 @@
 
 #include "engine/commit/log_step.h"
 #include "engine/conditional/conditional_write_state.h"
-#include "engine/conditional/exclusive_writer.h"
-#include "engine/conditional/key_guard.h"
+#include "engine/conditional/key_restrictions.h"
 #include "engine/conditional/key_waits_internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/store/store.h"
@@ -124,8 +123,7 @@ static int decide(dw_engine *e, struct write_view *v, struct write_request *r, b
   int rc = x->trigger.in_use ? x->trigger.ops->begin(v) : DW_OK;
   if (rc == DW_OK && x->locks.in_use) rc = x->locks.owner->load(v);
   if (rc == DW_OK && r->decide) rc = r->decide(r->plan, v, &x->out);
-  if (restricts_keys(e) && rc == DW_OK && !v->waits_for && !v->repeats)
-    rc = has_exclusive_writer(x) ? exclusive_writer_check(v) : key_guard_check_write(v);
+  if (restricts_keys(e) && rc == DW_OK && !v->waits_for && !v->repeats) rc = key_restrictions_check_write(v);
   if (v->locking.takes) return rc || v->waits_for ? rc : decide_locking(e, v, r);
   if (any_locks(x) && rc == DW_OK && !v->waits_for && !v->repeats && !v->locking.releases) rc = check_locks(e, v);
   if (x->trigger.in_use && !x->trigger.internal && rc == DW_OK && !v->waits_for && !v->repeats)

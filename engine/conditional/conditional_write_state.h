@@ -45,9 +45,9 @@ static inline bool has_exclusive_writer(const struct conditional_writes *x) {
   return atomic_load_explicit(&x->exclusive_refusal, memory_order_relaxed) != NULL;
 }
 
-/* True if each write must be checked against an exclusive writer or a key guard. */
+/* True if each write must be checked against key_restrictions.h. */
 static inline bool restricts_keys(const dw_engine *e) {
-  return has_exclusive_writer(e->conditional_writes) || atomic_load_explicit(&e->key_guard, memory_order_relaxed);
+  return atomic_load_explicit(&e->key_restrictions, memory_order_relaxed) != 0;
 }
 
 struct write_view {
@@ -70,6 +70,7 @@ struct write_view {
   bool is_imported;         /* set by write_view_set_imported */
   bool is_exclusive;        /* set by write_view_be_exclusive */
   bool skips_guard;         /* set by write_view_skip_guard */
+  bool is_repair;           /* set by write_view_be_repair */
   bool has_checked_token;   /* set by write_view_check_token_early */
   enum token_attempt attempt;
   bool reads_group;                      /* set by write_view_read_from_group */

@@ -14,8 +14,4 @@ void write_view_be_exclusive(struct write_view *);
 /* For a decide function that changes other data of that writer. Returns the refusal if the write is another one's. */
 int write_view_check_exclusive(const struct write_view *);
 
-/* For the log leader, after a write's decide function. Returns the refusal if the write is another one's, and changes
- * a key. */
-int exclusive_writer_check(struct write_view *);
-
 #endif

@@ -3,9 +3,11 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/conditional/conditional_write_state.h"
+#include "engine/conditional/key_restrictions.h"
 
 void key_guard_set(dw_engine *e, const struct key_guard *guard) {
   e->key_guard = guard;
+  key_restriction_set(e, RESTRICTION_GUARD, guard != NULL);
 }
 
 const struct key_guard *key_guard_of(const dw_engine *e) {

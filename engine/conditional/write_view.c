@@ -4,6 +4,7 @@
 #include "engine/commit/failover_safety.h"
 #include "engine/commit/log_step.h"
 #include "engine/conditional/key_guard.h"
+#include "engine/conditional/key_restrictions.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
@@ -194,7 +195,8 @@ static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, s
   s->now_ms = write_view_expiry_ms(v);
   if (ns != NS_ELEMENTS && !ns_is_database(ns) && v->budget.state == BUDGET_RUNNING) v->budget.state = BUDGET_NONE;
   int rc = write_view_step(v);
-  if (rc == DW_OK && v->e->key_guard && !s->also_expired) rc = write_view_check_guard(v, ns, (struct slice){key, klen});
+  if (rc == DW_OK && restricts_keys(v->e) && !s->also_expired)
+    rc = key_restrictions_check_read(v, ns, (struct slice){key, klen});
   if (rc || (rc = read_key(&k, ns, key, klen))) return rc;
   rc = lock_read(v, 0, ns, key, klen);
   s->split = &split;

@@ -140,8 +140,9 @@ struct tenure {
   atomic_uint_fast64_t recovered_lsn;   /* primary: the log's end as it was found at open or promotion; 0 on a follower. Read without mu */
   atomic_uint_fast64_t doubt_lsn;       /* primary: the last one that was answered in doubt: it may be applied yet. Read without mu */
   atomic_uint tail_features;            /* the flags of the blocks that were not applied when this node became primary. Read without mu */
-  atomic_uint_fast64_t withheld_lsn;    /* withhold.h; 0 unless the data is withheld. Read without mu */
-  char withheld_why[400];               /* constant while that is not 0 */
+  atomic_uint_fast64_t withheld_lsn;    /* withhold.h; 0 unless the data is withheld or suspended. Read without mu */
+  char withheld_why[400];               /* constant while it is withheld */
+  _Atomic(const char *) suspended_why;
   /* The last disk check of lease_touch_disk. Only the maintenance job uses these. */
   uint64_t touched_ns;
   dw_lsn touched_lsn;
@@ -236,6 +237,7 @@ struct dw_engine {
   struct quorum_state quorum; /* only engine/role/ changes it */
   struct write_rules write_rules;
   _Atomic(const struct key_guard *) key_guard; /* conditional/key_guard.h; NULL: all keys may be used */
+  atomic_uint key_restrictions;                /* conditional/key_restrictions.h */
   struct admission admission; /* mu */
   atomic_bool has_overload_target;
   struct trouble trouble;

@@ -4,6 +4,7 @@
 #include "engine/collections/split_string.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/conditional/key_guard.h"
+#include "engine/conditional/key_restrictions.h"
 #include "engine/conditional/long_write.h"
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
@@ -12,19 +13,28 @@
 #include "engine/format/features.h"
 #include "engine/merge/state.h"
 #include "engine/prepared/prepared.h"
+#include "engine/read/snapshot.h"
 #include "engine/shard/shard.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/minmax.h"
+#include "wal/base/status.h"
 
 #define KEYS_PER_WRITE 512u
 #define BYTES_PER_WRITE (1u << 20)
+
+/* Another primary may have written the keys between two epochs of this node. */
+static int begin_repair(const struct cleanup *c, struct write_view *v) {
+  write_view_be_repair(v);
+  return write_view_epoch(v) == c->repair_epoch ? DW_OK : dw_fail(DW_STALE, "a new epoch has begun meanwhile");
+}
 
 static int decide_queued(void *arg, struct write_view *v, dw_batch *out) {
   struct cleanup *c = arg;
   struct slice key;
   int rc = out->tag ? DW_OK : write_view_require_format_2(v);
   write_view_skip_guard(v);
+  if (rc == DW_OK && c->repair_epoch) rc = begin_repair(c, v);
   for (struct slice rest = buf_slice(&c->queued); rc == DW_OK && take_bytes(&rest, &key);)
     rc = c->decide(c, v, out, key);
   if (rc == DW_OK && out->ops && ns_is_database(c->ns)) rc = shard_restart_moves(v);
@@ -359,6 +369,7 @@ static int disguise_hints(struct cleanup *c, uint8_t ns) {
 static int run_pass(struct cleanup *c, int (*pass)(struct cleanup *)) {
   c->unfinished_bound = long_writes_bound(c->e);
   int rc = dw_snapshot_create(c->e, &(dw_read_options){.consistency = DW_STRONG}, &c->snapshot);
+  if (rc == DW_OK && c->repair_epoch) engine_snapshot_be_repair(c->snapshot);
   if (rc == DW_OK) rc = pass(c);
   dw_snapshot_destroy(c->snapshot);
   buf_free(&c->queued);

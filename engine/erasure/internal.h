@@ -103,6 +103,7 @@ struct cleanup {
   bool restoring;             /* nothing is worth waiting for */
   bool offline;               /* no link will remove anything later */
   struct later_writes *later; /* set if `restoring` */
+  uint64_t repair_epoch;      /* if not 0, it repairs suspended keys, which it may do only in this epoch */
   uint64_t kept;              /* the number of keys that stay because of those */
   uint64_t now_ms;
   dw_lsn unfinished_bound; /* from long_writes_bound, before the snapshot */

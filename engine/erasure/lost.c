@@ -47,12 +47,16 @@ static size_t first_later_epoch(const struct epoch_record *epochs, size_t count,
   return i;
 }
 
+static bool is_in_last_term(const struct epoch_record *epochs, size_t count, const struct epoch_record *one) {
+  return epoch_term(one->epoch) == epoch_term(epochs[count - 1].epoch);
+}
+
 const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count,
                                            struct erasure_evidence seen) {
   const size_t i = first_later_epoch(epochs, count, seen);
   if (!i || i >= count || epochs[i].start.lsn >= seen.reached.lsn) return NULL;
   if (seen.reached.epoch && epoch_term(seen.reached.epoch) < epoch_term(epochs[i - 1].epoch)) return NULL;
-  return epoch_term(epochs[i].epoch) == epoch_term(epochs[count - 1].epoch) ? &epochs[i] : NULL;
+  return epochs[i].gap == DW_GAP_COPY || is_in_last_term(epochs, count, &epochs[i]) ? &epochs[i] : NULL;
 }
 
 /* ---- evidence from followers ----------------------------------------------------------------------- */
@@ -114,9 +118,10 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   char why[340];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
   const struct epoch_record *fork = first_unshared_epoch(epochs, count, follower);
-  if (start && fork && fork < start) start = fork; /* a restart after the histories had diverged has lost nothing */
-  if (!start || start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
-  if (withhold_check(e) || !lacks_erasure(e, &seen)) return;
+  if (!start || !is_in_last_term(epochs, count, start)) return;
+  if (fork && fork < start) start = fork; /* a restart after the histories had diverged has lost nothing */
+  if (start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
+  if (withhold_check_role(e) || !lacks_erasure(e, &seen)) return;
   if (!trusted || !is_confirmed(start, seen)) {
     engine_log(e, DW_LOG_WARN,
                "node %" PRIu64 " reports an erasure that this primary lacks, but it %s, so this primary keeps serving. "
@@ -136,7 +141,8 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
 
 /* ---- applying them again --------------------------------------------------------------------------- */
 
-static int find_later_writes(dw_engine *e, dw_lsn since_lsn, struct later_writes *w) {
+/* Begins at or shortly before the commit after `since_lsn`, and ends at the first error of `visit`. */
+static int visit_log(dw_engine *e, dw_lsn since_lsn, int (*visit)(void *, const struct wal_block *), void *arg) {
   struct wal_cursor *cursor;
   struct wal_block *block;
   struct wal *wal = engine_log_enter(e, engine_generation(e));
@@ -144,35 +150,73 @@ static int find_later_writes(dw_engine *e, dw_lsn since_lsn, struct later_writes
   int rc = wal_cursor_open_near(wal, since_lsn, &cursor);
   if (rc == DW_OK) {
     while (rc == DW_OK && (rc = wal_cursor_next(cursor, UINT64_MAX, &block)) == DW_OK) {
-      rc = later_writes_add_block(w, block, UINT64_MAX);
+      rc = visit(arg, block);
       wal_block_unref(block);
     }
     if (rc == DW_NOT_FOUND) rc = DW_OK; /* the end of the log */
     wal_cursor_close(cursor);
   }
   engine_log_leave(e);
+  return rc;
+}
+
+struct commit_time {
+  dw_lsn lsn;
+  uint64_t wall_ms;
+};
+
+static int find_commit_time(void *arg, const struct wal_block *b) {
+  struct commit_time *t = arg;
+  if (b->h.kind != BLOCK_COMMITS || block_last_lsn(&b->h) < t->lsn) return DW_OK;
+  t->wall_ms = b->h.wall_ns / NS_PER_MS;
+  return DW_NOT_FOUND;
+}
+
+uint64_t erasures_commit_ms(dw_engine *e, dw_lsn lsn) {
+  struct commit_time t = {.lsn = lsn};
+  if (lsn) (void)visit_log(e, lsn - 1, find_commit_time, &t);
+  return t.wall_ms;
+}
+
+static int note_later_writes(void *writes, const struct wal_block *b) {
+  return later_writes_add_block(writes, b, UINT64_MAX);
+}
+
+static int find_later_writes(dw_engine *e, struct later_writes *w) {
+  const int rc = visit_log(e, w->start->start.lsn, note_later_writes, w);
   return rc == DW_UNSUPPORTED ? DW_NOT_FOUND : rc; /* there are too many to note */
 }
 
+static int decide_first(void *arg, struct write_view *v, dw_batch *out) {
+  struct cleanup *c = arg;
+  c->repair_epoch = write_view_epoch(v);
+  return linked_decide_clock(c->set, v, out);
+}
+
+/* The lost history had the feature, so a node that has not returned yet must not hold the record up. */
 static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   struct erasure r = *(const struct erasure *)arg;
   r.stage = ERASURE_DELETED;
   r.purged_ms = r.cleaned_lsn = r.purged_lsn = 0;
+  write_view_set_imported(v);
   return erasure_put(v, out, &r, false);
 }
 
-/* The records come last, so that the next start finds the erasures missing again if this one fails. */
+/* Once the first write has passed the log leader, the log has all writes from before the suspension. The records come
+ * last, so that the next attempt finds the erasures missing again if this one fails. */
 int erasures_apply_lost(dw_engine *e, struct erasure_set *set, const struct epoch_record *start, uint64_t *kept) {
+  const unsigned call = engine_call_begin(e); /* so that closing the engine ends a long scan */
   int rc = engine_upgrade(e, true, NULL);
   struct later_writes writes = {.erasures = set, .tag = engine_value_tag(e), .start = start};
   struct cleanup c = {.e = e, .set = set, .restoring = true, .later = &writes};
   for (size_t i = 0; i < erasure_set_count(set); i++) erasure_set_at(set, i)->keys = 0;
-  if (rc == DW_OK) rc = find_later_writes(e, start->start.lsn, &writes);
-  if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){linked_decide_clock, set}, NULL);
+  if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_first, &c}, NULL);
+  if (rc == DW_OK) rc = find_later_writes(e, &writes);
   if (rc == DW_OK) rc = cleanup_delete_older(&c);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++)
     rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, erasure_set_at(set, i)}, NULL);
   *kept = c.kept;
   later_writes_free(&writes);
+  engine_call_end(e, call);
   return rc;
 }

@@ -32,7 +32,8 @@ uint64_t erasure_age_ms(dw_engine *, uint64_t recorded_ms);
 struct erasure_evidence erasure_evidence_of(dw_engine *, dw_point reached, uint64_t recorded_ms, uint64_t age_ms);
 
 /* For an erasure that the history with these epochs lacks. Returns the epoch that has left it behind, or NULL if the
- * erasure belongs to a history that has run beside this one, or that a later promotion has overruled. No I/O. */
+ * erasure belongs to a history that has run beside this one, or that a later promotion has overruled. No promotion
+ * overrules an epoch that has begun on a copy. No I/O. */
 const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count, struct erasure_evidence);
 
 /* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. It also
@@ -43,9 +44,12 @@ uint64_t erasures_evidence_ms(dw_engine *, struct hash128 *id);
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
                              bool trusted, struct erasure_evidence, const struct epoch_hashes *follower);
 
-/* For a primary that has no users yet. Deletes the keys, apart from what was written to them since `start`, and
- * records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and
- * deletes nothing, if the log cannot show those writes. */
+/* Returns the time of the commit at this LSN in ms since the Unix epoch, or 0 if the log cannot show it. Blocks. */
+uint64_t erasures_commit_ms(dw_engine *, dw_lsn);
+
+/* For a primary whose keys are suspended (engine/role/withhold.h). Deletes the keys, apart from what was written to
+ * them since `start`, and records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and
+ * deletes nothing, if the log cannot show those writes. After any other error, it can be called again. Blocks. */
 int erasures_apply_lost(dw_engine *, struct erasure_set *, const struct epoch_record *start, uint64_t *kept);
 
 #endif

@@ -151,8 +151,8 @@ void engine_archive_gaps(dw_engine *e, const struct archive_gaps *gaps) {
 }
 
 void engine_set_archiver(dw_engine *e, void *archiver, struct service *thread) {
-  e->archiving.archiver = archiver;
   e->archiving.thread = thread;
+  e->archiving.archiver = archiver;
 }
 
 void *engine_archiver(dw_engine *e) {

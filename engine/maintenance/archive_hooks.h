@@ -65,8 +65,8 @@ void engine_archive_gaps(dw_engine *, const struct archive_gaps *);
 int engine_archive_met(dw_engine *, bool *yes);
 int engine_note_archive_met(dw_engine *);
 
-/* Store and return a pointer for the archiver's owner. Set it and the archiver's thread before the engine is shared;
- * they stay until close. */
+/* Store and return a pointer for the archiver's owner. Set it and the archiver's thread before the engine has users;
+ * they stay until close. Any thread may read the pointer. */
 struct service;
 void engine_set_archiver(dw_engine *, void *, struct service *thread);
 void *engine_archiver(dw_engine *);
@@ -79,7 +79,7 @@ struct archiving { /* guarded by the engine's mutex, except for `archiver` and `
   uint64_t headroom_bytes, bytes_per_s;
   dw_point records;
   bool is_overdue; /* a wait for the records has timed out since the last report */
-  void *archiver;
+  _Atomic(void *) archiver;
   struct service *thread;
 };
 struct retention_in;

@@ -26,6 +26,7 @@ struct dw_snapshot {
   struct snap_point at;
   bool flushed;      /* iterators hide the store's keys, and show only those of `run` */
   bool lacks_values; /* of the keys in `run`, or of those that are logged but not applied */
+  bool is_repair;    /* iterators show suspended keys */
   struct run *run;   /* may be NULL */
 };
 
@@ -305,6 +306,10 @@ int dw_snapshot_iter(dw_snapshot *s, const dw_range *range, dw_iter **out) {
   return rc;
 }
 
+void engine_snapshot_be_repair(dw_snapshot *s) {
+  s->is_repair = true;
+}
+
 int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
   struct store_iter *it;
   dw_range r;
@@ -314,7 +319,7 @@ int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool
   if (!handle_enter(&s->open_handle)) return over();
   struct snap_point at = s->at;
   if (stored) at.now_ms = 0, at.shows_all = true;
-  rc = withhold_check_read(at.e, ns);
+  rc = s->is_repair ? DW_OK : withhold_check_read(at.e, ns);
   if (rc == DW_OK) rc = at.snap->ops->snap_iter(at.snap, ns, s->flushed ? &(dw_range){"", 1, "", 1} : &r, &it);
   if (rc == DW_OK && s->flushed && s->run) rc = store_over_create(it, ns, &r, &s->run, 1, &it);
   const enum split_need need = split_reads.need;

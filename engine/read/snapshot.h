@@ -33,4 +33,7 @@ struct recent_writes;
 int snapshot_of_logged_keys(dw_engine *, const struct recent_writes *logged, const dw_batch *own, uint8_t ns,
                             uint64_t now_ms, dw_lsn *waits_for, dw_snapshot **out);
 
+/* Lets the snapshot's iterators show suspended keys (engine/role/withhold.h). Call it before the snapshot is shared. */
+void engine_snapshot_be_repair(dw_snapshot *);
+
 #endif

@@ -559,7 +559,7 @@ static int catch_up(dw_engine *e, struct request_list *done) {
 
 int engine_sound(dw_engine *e) {
   char hang[160];
-  if (withhold_check(e)) return DW_STALE;
+  if (withhold_check_role(e)) return DW_STALE;
   pthread_mutex_lock(&e->mu);
   int rc =
       e->trouble.failed_rc ? dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed)
@@ -579,7 +579,7 @@ static int check_promotion(dw_engine *e, uint64_t epoch) {
   if (is_primary(e) && !e->tenure.fenced) return dw_fail(DW_INVALID, "this node is the primary already");
   if (is_primary(e)) return dw_fail(DW_INVALID, "cannot promote a fenced primary; make it a follower first");
   if (engine_removed(e)) return engine_refuse_removed(e);
-  if (withhold_check(e)) return DW_STALE;
+  if (withhold_check_role(e)) return DW_STALE;
   if (encryption_check_promotion(e)) return DW_BAD_KEY;
   if (!e->wal) return dw_fail(DW_INVALID, "cannot promote: this follower has no data yet");
   if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/commit/pipeline.h"
+#include "engine/conditional/key_restrictions.h"
 #include "engine/core/internal.h"
 #include "engine/role/role.h"
 #include "wal/base/minmax.h"
@@ -13,14 +14,21 @@
 
 #define FILE_NAME "WITHHELD" /* one line: the LSN, and the reason for an operator */
 #define FILE_MAX_BYTES 4096u
+#define SUSPENDED UINT64_MAX /* in place of the LSN, so that a read needs only one test */
+
+/* Returns 0 unless the data is withheld. */
+static dw_lsn withheld_lsn(const dw_engine *e) {
+  const dw_lsn lsn = e->tenure.withheld_lsn;
+  return lsn == SUSPENDED ? 0 : lsn;
+}
 
 static void begin(dw_engine *e, dw_lsn lsn, const char *why, bool also_follower) {
   struct request_list done;
   request_list_init(&done);
   engine_lock(e);
-  if ((also_follower || is_primary(e)) && !e->tenure.withheld_lsn) {
+  if ((also_follower || is_primary(e)) && !withheld_lsn(e)) {
     snprintf(e->tenure.withheld_why, sizeof e->tenure.withheld_why, "%s", why);
-    e->tenure.withheld_lsn = lsn;
+    e->tenure.withheld_lsn = least(lsn, SUSPENDED - 1);
     engine_log(e, DW_LOG_ERROR, "this node refuses all reads and writes: %s", why);
     if (is_primary(e)) role_cease(e, "this primary lacks a part of the cluster's history", &done);
   }
@@ -35,7 +43,7 @@ void withhold_begin(dw_engine *e, dw_lsn lsn, const char *why) {
 void withhold_save(dw_engine *e) {
   char text[24 + sizeof e->tenure.withheld_why];
   pthread_mutex_lock(&e->node_mu);
-  const unsigned long long lsn = e->tenure.withheld_lsn;
+  const unsigned long long lsn = withheld_lsn(e);
   if (lsn) snprintf(text, sizeof text, "%llu %s\n", lsn, e->tenure.withheld_why);
   if (lsn && env_write_file_atomic(e->env, e->dir, FILE_NAME, text, strlen(text)))
     engine_log(e, DW_LOG_ERROR, "a restart will serve the data again: %s", dw_error_keep().text);
@@ -70,8 +78,32 @@ int withhold_forget(struct env *env, const char *dir) {
   return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : env->ops->sync_dir(env, dir);
 }
 
+void withhold_suspend(dw_engine *e, const char *why) {
+  uint_fast64_t none = 0;
+  e->tenure.suspended_why = why;
+  key_restriction_set(e, RESTRICTION_SUSPENDED, true);
+  if (atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &none, SUSPENDED))
+    engine_log(e, DW_LOG_WARN, "this node serves no keys for now: %s", why);
+}
+
+void withhold_resume(dw_engine *e) {
+  uint_fast64_t suspended = SUSPENDED;
+  if (atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &suspended, 0))
+    engine_log(e, DW_LOG_INFO, "this node serves its keys again");
+  key_restriction_set(e, RESTRICTION_SUSPENDED, false);
+}
+
+bool withhold_is_suspended(const dw_engine *e) {
+  return e->tenure.withheld_lsn == SUSPENDED;
+}
+
+int withhold_check_role(const dw_engine *e) {
+  return withheld_lsn(e) ? dw_fail(DW_STALE, "this node serves no data: %s", e->tenure.withheld_why) : DW_OK;
+}
+
 int withhold_check(const dw_engine *e) {
-  return e->tenure.withheld_lsn ? dw_fail(DW_STALE, "this node serves no data: %s", e->tenure.withheld_why) : DW_OK;
+  if (!withhold_is_suspended(e)) return withhold_check_role(e);
+  return dw_fail(DW_STALE, "this node serves no keys for now: %s", e->tenure.suspended_why);
 }
 
 int withhold_check_read(const dw_engine *e, uint8_t ns) {
@@ -79,7 +111,7 @@ int withhold_check_read(const dw_engine *e, uint8_t ns) {
 }
 
 void withhold_note_primary(dw_engine *e, dw_lsn commit_lsn) {
-  const dw_lsn lsn = e->tenure.withheld_lsn;
+  const dw_lsn lsn = withheld_lsn(e);
   if (!lsn || e->applied_lsn < least(lsn, commit_lsn)) return;
   pthread_mutex_lock(&e->node_mu);
   (void)withhold_forget(e->env, e->dir); /* a file that stays makes the next start wait for a primary, which is safe */

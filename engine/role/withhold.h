@@ -1,6 +1,11 @@
 /* A primary that learns that it holds data which its cluster has removed for good "withholds" its data: it is fenced,
  * and refuses reads of keys, followers and promotions. That ends when it has caught up with another primary,
- * or with a restart unless the state was saved. Any thread may call these functions, without the engine's mutex. */
+ * or with a restart unless the state was saved.
+ *
+ * If the cluster can remove that data itself, a node only "suspends" its keys until that is done. It refuses reads and
+ * writes of keys, except for those of the repair, but it keeps its role, serves followers and can be promoted.
+ *
+ * Any thread may call these functions, without the engine's mutex. */
 #ifndef DW_ENGINE_ROLE_WITHHOLD_H
 #define DW_ENGINE_ROLE_WITHHOLD_H
 
@@ -14,8 +19,15 @@ void withhold_save(dw_engine *);
 int withhold_open(dw_engine *);                     /* at open: reads that file */
 int withhold_forget(struct env *, const char *dir); /* deletes it durably, if it exists */
 
-/* Returns DW_STALE while the data is withheld. Takes no lock, so the engine's mutex may be held. */
+/* `why` must be static. The log leader refuses writes from its next group on. Only one thread at a time may call these
+ * two, and they leave withheld data withheld. */
+void withhold_suspend(dw_engine *, const char *why);
+void withhold_resume(dw_engine *);
+bool withhold_is_suspended(const dw_engine *);
+
+/* Returns DW_STALE while the data is withheld or suspended. Takes no lock, so the engine's mutex may be held. */
 int withhold_check(const dw_engine *);
+int withhold_check_role(const dw_engine *); /* the same, but a suspension does not count */
 /* The same for a read in a namespace. System records stay readable, so that an operator can log in and act. */
 int withhold_check_read(const dw_engine *, uint8_t ns);
 /* Reports that this follower streams from a primary with this commit LSN. */

@@ -4,37 +4,38 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "dabbawal_admin.h"
 #include "engine/core/access.h"
 #include "engine/erasure/lost.h"
+#include "engine/role/history.h"
 #include "engine/role/quorum.h"
 #include "engine/role/withhold.h"
-#include "engine/shard/shard.h"
-#include "replication/archive/backup/backup.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
-#define FIRST_ANSWER_NS 3000000000ull
-#define SEARCH_NS 60000000000ull
+#define FIRST_ANSWER_NS (3 * NS_PER_S)
+#define OPENING_SEARCH_NS (60 * NS_PER_S)
+#define RETRY_NS NS_PER_S
+#define FOLLOWER_POLL_NS (200 * NS_PER_MS)
 
-static void search(void *arg) {
-  struct erasure_check *c = arg;
-  const struct hash128 cluster = engine_cluster_id(c->engine);
-  const int rc = archive_erasures_find(c->bucket, &cluster, &(struct hash128){{0}});
-  c->reachable = rc == DW_OK || rc == DW_NOT_FOUND;
-  c->finished = c->reachable && lost_erasures_at_start(c->engine, c->bucket, &cluster, &c->found) == DW_OK;
-}
+#define APPLYING                                                                                                       \
+  "it runs on older data, and lacks an erasure that its archive has. The primary applies it again; if that takes "     \
+  "long, see the primary's log"
+#define SEARCHING "it runs on older data, and is still reading the erasures in its archive"
 
-static void withhold(dw_engine *e, const struct lost_at_start *lost, const char *remedy) {
-  char why[400];
-  snprintf(why, sizeof why, "it was started from older data, and lacks an erasure that its archive has. %s", remedy);
-  withhold_begin(e, lost->last_lsn, why);
+/* ---- acting on the result -------------------------------------------------------------------------- */
+
+static uint64_t current_epoch(dw_engine *e) {
+  struct epoch_record last;
+  return engine_last_epochs(e, &last, 1) ? last.epoch : 0;
 }
 
 /* New commits would keep a former primary from simply following its successor. */
 static bool leave_to_successor(dw_engine *e, const struct lost_at_start *lost) {
   const bool leaves = lost->by_successor && engine_clustered(e);
-  if (leaves) withhold(e, lost, "Let it follow the newer primary, or restore the cluster from the archive");
+  if (leaves)
+    withhold_begin(e, lost->last_lsn,
+                   "it was started from older data, and lacks an erasure that its archive has. Let it follow the newer "
+                   "primary, or restore the cluster from the archive");
   return leaves;
 }
 
@@ -53,11 +54,20 @@ static bool leave_to_operator(dw_engine *e, const struct lost_at_start *lost) {
   return true;
 }
 
-static void apply(dw_engine *e, struct lost_at_start *lost) {
-  char remedy[280];
+/* A primary that was promoted, or has served for long, is no former primary, and withholding would be an outage. */
+static void log_doubt(dw_engine *e, const struct lost_at_start *lost) {
+  engine_log(e, DW_LOG_ERROR,
+             "the archive has the erasure %s, which this cluster lacks and does not apply, because a copy of this "
+             "cluster may have stored it. If it is this cluster's own, erase its keys again",
+             lost->doubtful);
+}
+
+/* Returns false if it must be tried again. */
+static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
+  dw_engine *e = c->engine;
   uint64_t kept = 0;
   const size_t count = erasure_set_count(&lost->set);
-  if (leave_to_operator(e, lost) || !count || leave_to_successor(e, lost)) return;
+  withhold_suspend(e, APPLYING);
   const int rc = erasures_apply_lost(e, &lost->set, &lost->start, &kept);
   const struct dw_message why = dw_error_keep();
   if (rc == DW_OK) {
@@ -65,79 +75,189 @@ static void apply(dw_engine *e, struct lost_at_start *lost) {
                "this node was started from older data, so it has applied %zu erasures from its archive again. %" PRIu64
                " of their keys stay, because they were written since",
                count, kept);
-  } else if (rc == DW_NOT_FOUND) { /* no restart would change that */
+  } else if (rc == DW_NOT_FOUND) { /* no further attempt would change that */
     engine_log(e, DW_LOG_ERROR,
                "an earlier start has lost %zu erasures, and the log no longer shows which of their keys were written "
                "since. Erase the keys again; 'dabbawal doctor --compliance' lists the erasures",
                count);
-  } else {
-    snprintf(remedy, sizeof remedy,
-             "Promote a follower that has it, or restore from the archive. Applying it failed: %.190s", why.text);
-    withhold(e, lost, remedy);
+  } else if (rc != DW_CLOSED && !c->has_logged_failure) {
+    engine_log(e, DW_LOG_ERROR, "cannot apply the archive's erasures again; will retry: %s", why.text);
   }
+  c->has_logged_failure = rc != DW_OK && rc != DW_NOT_FOUND;
+  return !c->has_logged_failure;
 }
 
-/* Returns true once for each epoch that a copy has begun. A shard needs no search, because it serves nothing until its
- * confirmation has made one. */
-static bool has_new_epoch_of_copy(struct erasure_check *c) {
-  struct epoch_record last;
-  if (!engine_is_primary(c->engine) || !engine_last_epochs(c->engine, &last, 1) || last.epoch == c->epoch) return false;
-  c->epoch = last.epoch;
-  return last.gap == DW_GAP_COPY && !shard_in_use(c->engine);
+/* Returns true if nothing is left to do. */
+static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) {
+  dw_engine *e = c->engine;
+  const bool applies = erasure_set_count(&lost->set) && (lost->by_copy || c->is_opening);
+  const bool has_just_opened = c->checks_opening && epoch_term(c->start.opened_epoch) == epoch_term(current_epoch(e));
+  if (has_just_opened && (leave_to_operator(e, lost) || (applies && leave_to_successor(e, lost)))) return true;
+  if (applies && !apply(c, lost)) return false;
+  if (lost->doubtful[0]) log_doubt(e, lost);
+  return true;
 }
 
-void erasure_check_at_start(struct erasure_check *c, dw_engine *e) {
-  struct env *env = engine_env(e);
-  c->engine = e;
-  service_init(&c->thread, env);
-  const bool is_copy = has_new_epoch_of_copy(c);
-  c->pending = engine_is_primary(e) && engine_epochs(e, NULL, 0) > 1;
-  if (!c->pending || backup_open_bucket(e, engine_options(e)->archive, &c->bucket)) return;
-  if (service_start(&c->thread, search, c, "dw-erasures")) return;
-  service_await_end(&c->thread, env_mono_ns(env) + FIRST_ANSWER_NS);
-  if (c->reachable) service_await_end(&c->thread, env_mono_ns(env) + SEARCH_NS);
-  bucket_cancel(c->bucket);
-  c->pending = !c->finished;
-  if (!c->pending)
-    apply(e, &c->found);
-  else if (is_copy)
-    engine_log(e, DW_LOG_WARN, "this node runs on a copy, and may serve erased keys until it can read its archive");
-}
-
-/* A link brings another cluster's erasure again, which an ordinary power failure can lose. */
-static void withhold_late(dw_engine *e, const struct lost_at_start *lost) {
-  if (!leave_to_operator(e, lost) && lost->any_own && !leave_to_successor(e, lost))
-    withhold(e, lost, "Restart this node, which applies it, or restore from the archive");
-}
-
-/* With automatic failover, withholding would only cause an outage. A later election counts as a failover, whose
- * winner serves the keys again. */
-static void log_served_keys(dw_engine *e, const struct lost_at_start *lost) {
-  if (lost->doubtful[0] || lost->any_own)
-    engine_log(e, DW_LOG_ERROR,
-               "this cluster runs on a copy that lacks an erasure which its archive has, so it may serve erased keys. "
-               "Erase them again; 'dabbawal doctor --compliance' lists the erasures");
-}
-
-void erasure_check_retry(struct erasure_check *c, struct bucket *bucket) {
+/* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
+ * has logged its epoch, so they are read first. */
+static uint64_t act(struct erasure_check *c) {
+  dw_engine *e = c->engine;
   struct lost_at_start lost = {0};
-  if (has_new_epoch_of_copy(c) && !c->pending) {
-    c->pending = true;
-    c->only_logs = engine_has_lease(c->engine) || !engine_lease_holds(c->engine); /* the node has a coordinator */
+  const bool is_candidate = c->is_candidate, is_copy = is_candidate || history_unverified(e);
+  const bool is_primary = engine_is_primary(e);
+  uint64_t again_ns = 0;
+  c->start.is_copy = is_copy && !is_primary;
+  if (is_primary && !c->start.first_epoch) c->start.first_epoch = current_epoch(e);
+  if (withhold_check_role(e)) c->missing.len = 0;
+  if (lost_erasures_at_start(e, &c->missing, c->start, &lost)) {
+    again_ns = RETRY_NS;
+  } else if (is_primary) {
+    again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
+  } else if (lost.by_copy && lost.is_in_log) {
+    withhold_suspend(e, APPLYING);
+    again_ns = FOLLOWER_POLL_NS;
   }
-  if (!c->pending) return;
-  const struct hash128 cluster = engine_cluster_id(c->engine);
-  c->pending = engine_is_primary(c->engine) && lost_erasures_at_start(c->engine, bucket, &cluster, &lost) != DW_OK;
-  if (c->only_logs)
-    log_served_keys(c->engine, &lost);
-  else
-    withhold_late(c->engine, &lost);
   buf_free(&lost.set.bytes);
+  if (again_ns) return again_ns;
+  if (c->searched) c->checks_opening = false;
+  if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
+  withhold_resume(e);
+  return 0;
+}
+
+/* ---- the thread ------------------------------------------------------------------------------------ */
+
+static void set_phase(struct erasure_check *c, enum erasure_check_phase phase) {
+  pthread_mutex_lock(&c->mu);
+  c->phase = phase;
+  if (phase == CHECK_ASKING) c->asked_ns = env_mono_ns(engine_env(c->engine));
+  pthread_cond_broadcast(&c->changed);
+  pthread_mutex_unlock(&c->mu);
+}
+
+/* A failure keeps what the last search has found. */
+static int search(struct erasure_check *c) {
+  const struct hash128 cluster = engine_cluster_id(c->engine);
+  struct buf found = {0};
+  set_phase(c, CHECK_ASKING);
+  int rc = archive_erasures_find(c->bucket, &cluster, &(struct hash128){{0}});
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  set_phase(c, CHECK_READING);
+  rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found);
+  buf_free(rc ? &found : &c->missing);
+  if (rc == DW_OK) c->missing = found;
+  return rc;
+}
+
+static void run(void *arg) {
+  struct erasure_check *c = arg;
+  uint64_t again_ns;
+  do {
+    pthread_mutex_lock(&c->mu);
+    const uint64_t request = c->requested;
+    pthread_mutex_unlock(&c->mu);
+    if (c->searched < request && search(c) == DW_OK) c->searched = request;
+    set_phase(c, CHECK_ACTING);
+    again_ns = act(c);
+    if (c->searched < request) again_ns = RETRY_NS;
+    pthread_mutex_lock(&c->mu);
+    c->phase = CHECK_IDLE;
+    c->tried = request;
+    c->has_failed = c->searched < request;
+    pthread_cond_broadcast(&c->changed);
+    pthread_mutex_unlock(&c->mu);
+  } while (again_ns ? service_sleep(&c->thread, again_ns) : service_wait(&c->thread, UINT64_MAX));
+}
+
+/* ---- requests -------------------------------------------------------------------------------------- */
+
+/* The caller holds mu. */
+static void request_if_due(struct erasure_check *c, bool is_due) {
+  const uint64_t gap_epoch = history_gap_epoch(c->engine);
+  const bool is_unverified = history_unverified(c->engine);
+  if (is_due || gap_epoch != c->gap_epoch || (is_unverified && !c->is_unverified)) {
+    c->requested++;
+    service_wake(&c->thread);
+  }
+  c->gap_epoch = gap_epoch;
+  c->is_unverified = is_unverified;
+}
+
+/* Waits for the requested search, which may take `reading_ns` if the archive answers in time. An archive that hangs
+ * must not keep a cluster from having a primary. */
+static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_ns, bool is_copy) {
+  struct env *env = engine_env(c->engine);
+  pthread_mutex_lock(&c->mu);
+  request_if_due(c, is_due);
+  const uint64_t request = c->requested, began_ns = c->phase == CHECK_ASKING ? c->asked_ns : env_mono_ns(env);
+  while (c->tried < request) {
+    const uint64_t until_ns = c->phase == CHECK_ACTING && c->is_opening
+                                  ? UINT64_MAX
+                                  : began_ns + (c->phase == CHECK_READING ? reading_ns : FIRST_ANSWER_NS);
+    if (env_mono_ns(env) >= until_ns) break;
+    env_cond_wait(env, &c->changed, &c->mu, until_ns);
+  }
+  if (is_copy && c->tried < request && c->phase == CHECK_READING)
+    withhold_suspend(c->engine, SEARCHING);
+  else if (is_copy && (c->tried < request || c->has_failed) && !withhold_is_suspended(c->engine))
+    engine_log(c->engine, DW_LOG_WARN,
+               "this node runs on a copy, and may serve erased keys until it can read its archive");
+  pthread_mutex_unlock(&c->mu);
+}
+
+void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bucket) {
+  *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true};
+  if (engine_is_primary(e)) c->start.opened_epoch = c->start.first_epoch = current_epoch(e);
+  c->checks_opening = c->start.opened_epoch && engine_epochs(e, NULL, 0) > 1;
+  service_init(&c->thread, engine_env(e));
+  pthread_mutex_init(&c->mu, NULL);
+  pthread_cond_init(&c->changed, NULL);
+}
+
+int erasure_check_start(struct erasure_check *c) {
+  dw_engine *e = c->engine;
+  const dw_history history = history_get(e);
+  const bool is_copy = history.unverified || (history.gap == DW_GAP_COPY && history.gap_epoch == current_epoch(e));
+  const bool is_due = c->checks_opening;
+  const int rc = service_start(&c->thread, run, c, "dw-erasures");
+  if (rc == DW_OK) await_search(c, is_due, OPENING_SEARCH_NS, is_copy);
+  c->is_opening = false;
+  return rc;
+}
+
+void erasure_check_poll(struct erasure_check *c) {
+  pthread_mutex_lock(&c->mu);
+  request_if_due(c, false);
+  pthread_mutex_unlock(&c->mu);
+}
+
+void erasure_check_before_promotion(struct erasure_check *c, dw_history_gap gap) {
+  c->is_candidate = gap == DW_GAP_COPY;
+  await_search(c, gap == DW_GAP_COPY, FIRST_ANSWER_NS, gap == DW_GAP_COPY);
+}
+
+void erasure_check_after_promotion(struct erasure_check *c) {
+  pthread_mutex_lock(&c->mu);
+  if (c->is_candidate) c->gap_epoch = history_gap_epoch(c->engine); /* this gap has had its search */
+  c->is_candidate = false;
+  request_if_due(c, false);
+  pthread_mutex_unlock(&c->mu);
+  service_wake(&c->thread);
+}
+
+void erasure_check_stop(struct erasure_check *c) {
+  if (c->bucket) bucket_cancel(c->bucket);
+  service_stop(&c->thread);
+  pthread_mutex_lock(&c->mu);
+  c->tried = UINT64_MAX; /* a promotion must not wait for the thread any more */
+  pthread_cond_broadcast(&c->changed);
+  pthread_mutex_unlock(&c->mu);
 }
 
 void erasure_check_free(struct erasure_check *c) {
-  if (!c->engine) return;
   service_destroy(&c->thread);
   bucket_close(c->bucket);
-  buf_free(&c->found.set.bytes);
+  buf_free(&c->missing);
+  pthread_cond_destroy(&c->changed);
+  pthread_mutex_destroy(&c->mu);
 }

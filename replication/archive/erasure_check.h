@@ -1,29 +1,53 @@
-/* After its start, a primary searches its archive for erasures that the start has lost (engine/erasure/lost.h). It
- * applies them if the archive answers before the node has users. If it finds one later, or does not know that it runs
- * on a copy, it withholds its data until it is restarted. A copy that is promoted searches too. */
+/* A thread that searches the archive for erasures that a start from older data has lost (engine/erasure/lost.h). It
+ * searches when the node opens as the primary, when the node learns that it is a copy, and at each gap in the history.
+ *
+ * A node that lacks such an erasure suspends its keys (engine/role/withhold.h). A primary then applies the erasure
+ * again, and a follower waits for it. A primary that opens and may not decide that alone withholds its data instead.
+ *
+ * Any thread may call the functions between erasure_check_init and erasure_check_free. */
 #ifndef DW_ARCHIVE_ERASURE_CHECK_H
 #define DW_ARCHIVE_ERASURE_CHECK_H
 
+#include "dabbawal_admin.h"
 #include "replication/archive/log/lost_erasures.h"
 #include "wal/base/service/service.h"
 
+enum erasure_check_phase { CHECK_IDLE, CHECK_ASKING, CHECK_READING, CHECK_ACTING };
+
 struct erasure_check {
   dw_engine *engine;
-  bool pending;   /* the archive has not answered yet */
-  bool only_logs; /* the search follows an automatic promotion */
-  uint64_t epoch; /* the last one in which it has seen this node as the primary */
-
-  /* The first search has its own thread, so that an archive that hangs cannot block the start. */
-  struct service thread;
   struct bucket *bucket;
-  atomic_bool reachable, finished;
-  struct lost_at_start found; /* only that thread uses it until `finished` is set */
+  struct service thread;
+  atomic_bool is_opening;   /* the engine has no users yet */
+  atomic_bool is_candidate; /* a promotion with a copy's gap is running */
+
+  /* Only the thread uses these. */
+  struct node_start start;
+  struct buf missing;  /* what the last search has found, until nothing is left to do */
+  uint64_t searched;   /* the last request that a search has answered */
+  bool checks_opening; /* it opened as the primary, and has not yet acted on a search */
+  bool has_logged_failure;
+
+  pthread_mutex_t mu; /* guards the rest */
+  pthread_cond_t changed;
+  uint64_t requested, tried; /* count the requests for a search */
+  enum erasure_check_phase phase;
+  uint64_t asked_ns;  /* when the last search began */
+  uint64_t gap_epoch; /* this and the next one are as at the last request */
+  bool is_unverified;
+  bool has_failed; /* the last search has */
 };
 
-/* Call it while the engine opens. Waits for the archive for a bounded time. erasure_check_free must follow. */
-void erasure_check_at_start(struct erasure_check *, dw_engine *);
-/* Searches again if that is still needed. Blocks. */
-void erasure_check_retry(struct erasure_check *, struct bucket *);
+/* Call it while the engine opens. It takes the bucket, which may be NULL if erasure_check_start does not follow. */
+void erasure_check_init(struct erasure_check *, dw_engine *, struct bucket *);
+/* Waits for the archive for a bounded time, and then until a primary has tried to apply what it has lost. Has the
+ * errors of service_start. */
+int erasure_check_start(struct erasure_check *);
+void erasure_check_poll(struct erasure_check *); /* begins a search if one is due; does not block */
+/* Call them around a promotion. The first waits up to 3 seconds if the promotion may lose an erasure. */
+void erasure_check_before_promotion(struct erasure_check *, dw_history_gap);
+void erasure_check_after_promotion(struct erasure_check *);
+void erasure_check_stop(struct erasure_check *);
 void erasure_check_free(struct erasure_check *);
 
 #endif

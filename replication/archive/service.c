@@ -5,6 +5,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/log_readers/log_readers.h"
+#include "engine/role/history.h"
 #include "replication/archive/backup/backup.h"
 #include "replication/archive/erasure_check.h"
 #include "replication/archive/log/archive_erasures.h"
@@ -24,14 +25,13 @@ struct archive_service {
   struct archiver_runner drive;                   /* used only by the archiver thread */
   struct archive_maintenance archive_maintenance; /* used only by the maintenance thread */
   struct archived_erasures erasures;              /* used only by the archiver thread */
-  struct erasure_check erasure_check;             /* after the start, used only by the maintenance thread */
+  struct erasure_check erasure_check;
   struct service archiver_thread, maintenance_thread;
   uint64_t round_ns;
 
   pthread_mutex_t mu;         /* guards the rest */
   struct archiver_state turn; /* what the archiver thread passes to the maintenance thread */
   bool met;                   /* the maintenance thread has been woken once */
-  bool was_primary;           /* at the last step; a promotion wakes that thread for the erasure check */
   bool log_lost;              /* maintenance found a loss, so the archiver must find the end of the archive again */
 };
 
@@ -43,9 +43,7 @@ static void notify_maintenance(struct archive_service *s, uint64_t *beginnings) 
   s->turn = (struct archiver_state){d->log.cluster, d->machine.archived.epoch,
                                     archiver_should_maintain(&d->machine, &d->log, env_mono_ns(s->env)),
                                     archiver_tip(&d->machine)};
-  const bool is_promoted = d->log.primary && !s->was_primary;
-  s->was_primary = d->log.primary;
-  if (*beginnings == d->beginnings && !(d->machine.archived.known && (!s->met || is_promoted))) return;
+  if (*beginnings == d->beginnings && !(d->machine.archived.known && !s->met)) return;
   *beginnings = d->beginnings;
   s->met = true;
   service_wake(&s->maintenance_thread);
@@ -55,6 +53,7 @@ static void run_archiver(void *arg) {
   struct archive_service *s = arg;
   uint64_t beginnings = 0, next_ns;
   do {
+    erasure_check_poll(&s->erasure_check);
     next_ns = archiver_runner_step(&s->drive);
     if (s->drive.machine.archived.known)
       archive_erasures_update(s->archive_maintenance.engine, s->drive.bucket, &s->drive.log.cluster, &s->erasures);
@@ -72,7 +71,6 @@ static void run_maintenance(void *arg) {
     pthread_mutex_lock(&s->mu);
     const struct archiver_state turn = s->turn;
     pthread_mutex_unlock(&s->mu);
-    erasure_check_retry(&s->erasure_check, s->archive_maintenance.bucket);
     const bool lost = archive_maintenance_round(&s->archive_maintenance, &turn);
     next_ns = env_mono_ns(s->env) + s->round_ns;
     pthread_mutex_lock(&s->mu);
@@ -82,18 +80,6 @@ static void run_maintenance(void *arg) {
   }
 }
 
-static void stop_and_free(struct archive_service *s) {
-  service_destroy(&s->archiver_thread); /* first, because it wakes the other thread */
-  service_destroy(&s->maintenance_thread);
-  erasure_check_free(&s->erasure_check);
-  archiver_runner_free(&s->drive);
-  archive_maintenance_free(&s->archive_maintenance);
-  bucket_close(s->drive.bucket);
-  bucket_close(s->archive_maintenance.bucket);
-  pthread_mutex_destroy(&s->mu);
-  free(s);
-}
-
 int archive_service_start(dw_engine *e) {
   const dw_options *opt = engine_options(e);
   if (!opt->archive) return DW_OK;
@@ -101,7 +87,7 @@ int archive_service_start(dw_engine *e) {
   if (!s) return dw_fail_nomem(sizeof *s);
   struct archiver_config config = {
       .interval_ns = opt->archive_ms * 1000000, .object_bytes = OBJECT_CLOSE_BYTES, .delayed = opt->apply_delay_ms > 0};
-  struct bucket *bucket = NULL;
+  struct bucket *bucket = NULL, *erasures_bucket = NULL;
   s->env = engine_env(e);
   s->round_ns = least(ROUND_INTERVALS * config.interval_ns, ROUND_MOST_NS);
   s->archive_maintenance.engine = e;
@@ -112,26 +98,49 @@ int archive_service_start(dw_engine *e) {
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &bucket);
   archiver_runner_init(&s->drive, e, bucket, &config);
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &s->archive_maintenance.bucket);
-  if (rc == DW_OK) erasure_check_at_start(&s->erasure_check, e);
+  if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &erasures_bucket);
+  erasure_check_init(&s->erasure_check, e, erasures_bucket);
+  engine_set_archiver(e, s, &s->archiver_thread); /* first, because a promotion can already begin */
+  if (rc == DW_OK) rc = erasure_check_start(&s->erasure_check);
   if (rc == DW_OK) rc = service_start(&s->maintenance_thread, run_maintenance, s, "dw-keeper");
   if (rc == DW_OK) rc = service_start(&s->archiver_thread, run_archiver, s, "dw-archiver");
-  if (rc) {
-    stop_and_free(s);
-    return dw_fail_prefix(rc, "cannot start archiving (option `archive`)");
-  }
-  engine_set_archiver(e, s, &s->archiver_thread);
+  if (rc) return dw_fail_prefix(rc, "cannot start archiving (option `archive`)");
   log_readers_set_archive(e, archive_for_feeds());
   return DW_OK;
+}
+
+int archive_service_promote(dw_engine *e, uint64_t epoch, dw_history_gap gap) {
+  struct archive_service *s = engine_archiver(e);
+  if (s) erasure_check_before_promotion(&s->erasure_check, gap);
+  const int rc = engine_promote_with_gap(e, epoch, gap);
+  if (s) erasure_check_after_promotion(&s->erasure_check);
+  return rc;
 }
 
 void archive_service_stop(dw_engine *e) {
   struct archive_service *s = engine_archiver(e);
   if (!s) return;
-  bucket_cancel(s->archive_maintenance.bucket);
+  erasure_check_stop(&s->erasure_check);
+  if (s->archive_maintenance.bucket) bucket_cancel(s->archive_maintenance.bucket);
   service_request_stop(&s->maintenance_thread);
   service_request_stop(&s->archiver_thread);
   service_await_end(&s->archiver_thread, env_mono_ns(s->env) + LAST_PUT_NS);
-  bucket_cancel(s->drive.bucket);
-  stop_and_free(s);
+  if (s->drive.bucket) bucket_cancel(s->drive.bucket);
+  service_stop(&s->archiver_thread);
+  service_stop(&s->maintenance_thread);
+}
+
+void archive_service_destroy(dw_engine *e) {
+  struct archive_service *s = engine_archiver(e);
+  if (!s) return;
   engine_set_archiver(e, NULL, NULL);
+  service_destroy(&s->archiver_thread);
+  service_destroy(&s->maintenance_thread);
+  erasure_check_free(&s->erasure_check);
+  archiver_runner_free(&s->drive);
+  archive_maintenance_free(&s->archive_maintenance);
+  bucket_close(s->drive.bucket);
+  bucket_close(s->archive_maintenance.bucket);
+  pthread_mutex_destroy(&s->mu);
+  free(s);
 }

@@ -478,6 +478,7 @@ int node_close_engine(dw_engine *e) {
     node_wake(n, WAKE_STOP);
     node_free(n);
   }
+  archive_service_destroy(e);
   shard_peers_destroy(e);
   shard_mover_destroy(e);
   link_service_destroy(e);

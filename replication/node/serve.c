@@ -303,7 +303,7 @@ static void check_erasures(const struct locate_job *j) {
 
 /* No follower may get withheld data, or give up its own for it. */
 static void refuse_if_withheld(dw_engine *e, struct position_decision *d) {
-  if (withhold_check(e) == DW_OK) return;
+  if (withhold_check_role(e) == DW_OK) return;
   *d = (struct position_decision){.kind = POSITION_REFUSE, .which = d->which, .code = DW_STALE};
   dw_fail_prefix(DW_STALE, "the upstream node reports");
   dw_error_copy(d->text, sizeof d->text);

@@ -64,20 +64,73 @@ int lost_erasures_find(dw_engine *e, struct bucket *bucket, const struct hash128
 
 /* ---- those that a start has lost ------------------------------------------------------------------- */
 
+struct missing_erasure {
+  struct erasure record;
+  struct archived_history history;
+};
+
+int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, struct buf *missing) {
+  struct buf names = {0};
+  struct erasure_set own = {0};
+  int rc = archive_erasures_list(bucket, cluster, &names);
+  if (rc == DW_OK && names.len) rc = load_own(e, DW_EVENTUAL, &own);
+  const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
+  missing->len = 0;
+  for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
+    struct missing_erasure one;
+    if (erasure_set_find(&own, &name[i].id)) continue;
+    rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &one.record, &one.history);
+    if (rc == DW_OK) {
+      rc = buf_append(missing, &one, sizeof one);
+    } else if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED) {
+      engine_log(e, DW_LOG_WARN, "cannot read an archived erasure that this node lacks, so its keys may be back: %s",
+                 dw_error_keep().text);
+      rc = DW_OK;
+    }
+  }
+  buf_free(&own.bytes);
+  buf_free(&names);
+  return rc;
+}
+
 struct history {
+  struct node_start node;
   struct erasure_set own;
   struct epoch_record *epochs;
+  uint64_t *preceding_ms; /* for each copy's epoch, the time of the last commit before it, or 0 */
   size_t count;
   dw_lsn oldest_lsn; /* the log has the commits after it */
 };
+
+static void assume_promotion(dw_engine *e, struct history *h, struct wal_pos tail) {
+  const uint64_t epoch = epoch_next_term(h->epochs[h->count - 1].epoch, 0);
+  h->epochs[h->count++] = (struct epoch_record){.epoch = epoch,
+                                                .wall_ns = env_wall_ns(engine_env(e)),
+                                                .reason = EPOCH_PROMOTED,
+                                                .start = tail,
+                                                .gap = DW_GAP_COPY};
+  if (!h->node.first_epoch) h->node.first_epoch = epoch;
+}
+
+/* A start as the primary is an operator's decision, which no later commit calls into question. */
+static bool was_opened_as_primary(const struct history *h, const struct epoch_record *at) {
+  return at->epoch <= h->node.opened_epoch && epoch_term(at->epoch) == epoch_term(h->node.opened_epoch);
+}
 
 static int load_history(dw_engine *e, struct history *h) {
   struct engine_positions positions;
   engine_positions(e, &positions);
   h->oldest_lsn = positions.oldest.lsn;
   const size_t cap = engine_epochs(e, NULL, 0);
-  if (!(h->epochs = calloc(cap, sizeof *h->epochs))) return dw_fail_nomem(cap * sizeof *h->epochs);
+  h->epochs = calloc(cap + 1, sizeof *h->epochs);
+  h->preceding_ms = calloc(cap + 1, sizeof *h->preceding_ms);
+  if (!h->epochs || !h->preceding_ms) return dw_fail_nomem((cap + 1) * sizeof *h->epochs);
   h->count = least(cap, engine_epochs(e, h->epochs, cap));
+  if (!h->count) return dw_fail(DW_STALE, "this node has no data yet");
+  if (h->node.is_copy) assume_promotion(e, h, positions.tail);
+  for (size_t i = 0; i < h->count; i++)
+    if (h->epochs[i].gap == DW_GAP_COPY && !was_opened_as_primary(h, &h->epochs[i]))
+      h->preceding_ms[i] = erasures_commit_ms(e, h->epochs[i].start.lsn);
   return load_own(e, DW_EVENTUAL, &h->own); /* erasure_lost_by excludes what is merely not applied yet */
 }
 
@@ -87,9 +140,10 @@ static bool is_covered(const struct erasure_set *own, const struct erasure *r) {
   return erasure_set_find(own, &r->id) != NULL;
 }
 
-static bool ran_as_copy(const struct history *h, const struct epoch_record *since) {
+/* Data with a commit from after the erasure is no older copy. It has run beside the history that has the erasure. */
+static bool ran_as_copy(const struct history *h, const struct epoch_record *since, const struct erasure *r) {
   for (; since < h->epochs + h->count; since++)
-    if (since->gap == DW_GAP_COPY) return true;
+    if (since->gap == DW_GAP_COPY && h->preceding_ms[since - h->epochs] <= r->recorded_ms) return true;
   return false;
 }
 
@@ -123,8 +177,9 @@ static const struct epoch_record *first_kept_start(const struct history *h, cons
 static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r,
                                 const struct archived_history *theirs, struct lost_at_start *lost) {
   const uint64_t epoch = theirs->epoch;
-  const struct erasure_evidence seen =
+  struct erasure_evidence seen =
       erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, erasure_age_ms(e, r->recorded_ms));
+  if (seen.later_epoch) seen.later_epoch = h->node.first_epoch; /* a follower's start begins no epoch */
   const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
   const struct epoch_record *start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, seen.reached);
   if (!by_time && (r->remote || !seen.later_epoch)) return DW_OK;
@@ -132,38 +187,27 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   if (!start || is_failover(start) || is_covered(&h->own, r)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
   lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
-  if (!r->remote && !ran_as_copy(h, by_time ? by_time : start + 1)) {
+  const bool by_copy = ran_as_copy(h, by_time ? by_time : start + 1, r);
+  if (!r->remote && !by_copy) {
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;
   }
   start = first_kept_start(h, theirs, start, seen);
   if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
-  lost->any_own |= !r->remote;
+  lost->is_in_log = lost->start.start.lsn >= h->oldest_lsn;
+  lost->by_copy |= by_copy;
   return erasure_set_add(&lost->set, r);
 }
 
-int lost_erasures_at_start(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster,
+int lost_erasures_at_start(dw_engine *e, const struct buf *missing, struct node_start node,
                            struct lost_at_start *lost) {
-  struct buf names = {0};
-  struct history h = {0};
-  int rc = archive_erasures_list(bucket, cluster, &names);
-  if (rc == DW_OK && names.len) rc = load_history(e, &h);
-  const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
-  for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
-    struct erasure r;
-    struct archived_history theirs;
-    if (erasure_set_find(&h.own, &name[i].id)) continue;
-    rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &r, &theirs);
-    if (rc == DW_OK) {
-      rc = add_if_lost_at_start(e, &h, &r, &theirs, lost);
-    } else if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED) {
-      engine_log(e, DW_LOG_WARN, "cannot read an archived erasure that this node lacks, so its keys may be back: %s",
-                 dw_error_keep().text);
-      rc = DW_OK;
-    }
-  }
+  const struct missing_erasure *one = (const struct missing_erasure *)(const void *)missing->data;
+  struct history h = {.node = node};
+  int rc = missing->len ? load_history(e, &h) : DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < missing->len / sizeof *one; i++)
+    rc = add_if_lost_at_start(e, &h, &one[i].record, &one[i].history, lost);
   free(h.epochs);
+  free(h.preceding_ms);
   buf_free(&h.own.bytes);
-  buf_free(&names);
   return rc;
 }

@@ -19,18 +19,31 @@ struct lost_erasure {
 int lost_erasures_find(dw_engine *, struct bucket *, const struct hash128 *cluster, uint64_t deadline_ns,
                        struct buf *lost);
 
+/* Replaces the content of `missing` with the archive's erasures that this node lacks, for lost_erasures_at_start.
+ * Blocks. Errors: those of the bucket. */
+int missing_erasures_read(dw_engine *, struct bucket *, const struct hash128 *cluster, struct buf *missing);
+
+/* What a node knows about its own start. */
+struct node_start {
+  uint64_t opened_epoch; /* the one in which it was opened as the primary, or 0 */
+  uint64_t first_epoch;  /* the first one in which it has been the primary since it was opened, or 0 */
+  bool is_copy;          /* judge this follower as if it were now promoted with a copy's gap */
+};
+
 /* Zero-initialize it, and free set.bytes. */
 struct lost_at_start {
   struct erasure_set set;
   struct epoch_record start; /* the earliest one that has lost an erasure of the set */
   dw_lsn last_lsn;           /* the highest LSN at which one was recorded */
-  bool any_own;              /* one was requested in this cluster */
+  bool is_in_log;            /* the log has all commits since that start */
+  bool by_copy;              /* a copy has lost one. The others belong to linked clusters, which send them again */
   bool by_successor;         /* one was recorded by a later primary */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
    * started from a copy; or "". It is not in `set`. */
   char doubtful[DW_ERASURE_ID_BYTES];
 };
-/* For a primary. Finds those that a start has lost, and not a failover. Blocks. Errors: those of the bucket. */
-int lost_erasures_at_start(dw_engine *, struct bucket *, const struct hash128 *cluster, struct lost_at_start *);
+/* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a
+ * start. Reads the store and the log, and has their errors. */
+int lost_erasures_at_start(dw_engine *, const struct buf *missing, struct node_start, struct lost_at_start *);
 
 #endif

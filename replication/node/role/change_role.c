@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "engine/role/history.h"
+#include "replication/archive/service.h"
 #include "replication/node/node.h"
 #include "replication/node/role/change_role.h"
 #include "replication/node/role/role_watch.h"
@@ -249,7 +250,7 @@ static void demote_done(void *arg) {
 
 static void promote_run(void *arg) { /* worker */
   struct role_change *c = arg;
-  c->rc = engine_promote_with_gap(c->n->e, c->epoch, c->gap);
+  c->rc = archive_service_promote(c->n->e, c->epoch, c->gap);
   if (c->rc) dw_error_copy(c->why, sizeof c->why);
 }
 

@@ -12,7 +12,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from markers import IN_DOUBT, archive_flags, await_complete, await_reason, erase, erasures
-from nodes import Node, await_settled, dabbawal
+from nodes import Node, dabbawal
 from processes import PATIENCE_S, await_, eventually
 from scenes import play, says
 from shard_cli import HIGH, LOW, shard
@@ -95,48 +95,6 @@ def an_erasure_stays_open_until_the_archive_of_a_follower_has_it(primary, follow
     assert (obstacle / erasure).exists()
 
 
-def a_promoted_copy_stops_serving_erased_keys(primary, follower):
-    flags = archive_flags(primary)
-    primary.start(*flags).call("MSET", "customer", "secret", "other", "stays")
-    follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.status()["commit_lsn"])
-    shutil.copytree(follower.stop().dir, "copy")
-    follower.start()
-    erase(primary, "customer")
-    await_complete(primary)
-    primary.kill()
-    shutil.rmtree(follower.kill().dir)
-    dabbawal("declare-copy", shutil.copytree("copy", follower.dir))
-    dabbawal("promote", follower.start().resp, "--force", "--timeout", "30s", code=None)  # it may see the node stop serving
-    says(eventually("a refusal", lambda: follower.ask("GET", "customer"), lambda reply: reply != "secret"), "STALE", "Restart this node")
-    assert follower.restart(*flags).call("MGET", "customer", "other") == [None, "stays"]
-
-
-def an_elected_copy_reports_the_erasure_and_stays_available(processes):
-    cluster = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
-
-    def kill_all():
-        return [node.kill() for node in cluster.nodes]
-
-    def start_all():
-        for node in cluster.nodes:
-            node.start(wait=False)
-        await_settled([node.await_ready() for node in cluster.nodes])
-
-    cluster.call("MSET", "customer", "secret", "other", "stays")
-    for node in kill_all():
-        shutil.copytree(node.dir, f"copy-{node.name}")
-    start_all()
-    erasure = erase(cluster.primary, "customer")
-    await_("the record", lambda: any(pathlib.Path("archive-a").glob(f"*/erasures/{erasure}")))
-    for node in kill_all():
-        shutil.rmtree(node.dir)
-        dabbawal("declare-copy", shutil.copytree(f"copy-{node.name}", node.dir))
-    start_all()
-    await_("the report", lambda: any("so it may serve erased keys" in node.log() for node in cluster.nodes))
-    erase(cluster.primary, "customer")
-    assert cluster.call("MGET", "customer", "other") == [None, "stays"]
-
-
 def a_copy_warns_if_it_cannot_read_its_archive(node):
     node.start(*archive_flags(node)).await_archived(node.set("k", "v"))
     dabbawal("declare-copy", node.stop().dir)
@@ -217,7 +175,6 @@ def a_doubt_is_an_error_if_a_move_requires_further_parts(processes):
 
 
 play(a_restore_has_an_erasure_that_has_just_succeeded, erasures_are_in_doubt_while_the_archive_denies_access,
-     an_erasure_stays_open_until_the_archive_of_a_follower_has_it, a_promoted_copy_stops_serving_erased_keys,
-     an_elected_copy_reports_the_erasure_and_stays_available, a_copy_warns_if_it_cannot_read_its_archive,
+     an_erasure_stays_open_until_the_archive_of_a_follower_has_it, a_copy_warns_if_it_cannot_read_its_archive,
      older_copies_of_all_shards_do_not_bring_a_key_back, one_failing_archive_does_not_keep_the_keys_on_other_shards,
      a_waiting_command_outlasts_the_failure_of_an_archive, a_doubt_is_an_error_if_a_move_requires_further_parts)

@@ -104,8 +104,7 @@ def the_archive_has_the_erasure(node):
     archive.mkdir()
     node.start().set("customer:2", "new")
     pathlib.Path("away").rename(archive)
-    await_refusal(node, "Restart this node")
-    assert node.restart().call("MGET", "customer", "customer:2", "other") == [None, "new", "stays"]
+    eventually("the erasure", lambda: node.ask("MGET", "customer", "customer:2", "other"), lambda reply: reply == [None, "new", "stays"])
 
 
 def the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing(primary, clone):

@@ -1,0 +1,229 @@
+"""Tests that a running cluster on older data applies its archived erasures again.   usage: promoted_copies_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan
+
+import concurrent.futures
+import contextlib
+import itertools
+import pathlib
+import shutil
+import sys
+import threading
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
+from nodes import Refused, await_settled, dabbawal, faked_clock, kill_and_promote, patiently, tool
+from processes import await_, eventually
+from scenes import play, says
+from shard_cli import LOW, shard
+from shard_cluster import Shards
+
+MARKERS = Markers()
+SECRET = MARKERS["customer"]
+HELD = token()  # the id of a prepared transaction, if the scene has one
+SUSPENDED = "STALE", "serves no keys for now"
+
+
+def start_all(nodes, *flags):
+    for node in nodes:
+        node.start(*flags, wait=False)
+    return [node.await_ready() for node in nodes]
+
+
+def copy_all(nodes):
+    for node in [node.kill() for node in nodes]:
+        shutil.copytree(node.dir, f"copy-{node.name}")
+
+
+def roll_back(nodes):
+    for node in [node.kill() for node in nodes]:
+        shutil.rmtree(node.dir)
+        dabbawal("declare-copy", shutil.copytree(f"copy-{node.name}", node.dir))
+
+
+def await_erased(node, key="customer"):
+    """The node must not serve the key on the way."""
+    def is_gone():
+        reply = node.ask("GET", key)
+        assert reply != SECRET, f"{node.name} has served the erased key"
+        return reply is None
+    await_(f"{node.name} to serve its keys", is_gone)
+
+
+def promote(node):
+    dabbawal("promote", node.resp, "--force", *patiently(node))
+
+
+@contextlib.contextmanager
+def archive_away(name="archive"):
+    pathlib.Path(name).rename("away")
+    pathlib.Path(name).mkdir()
+    yield
+    pathlib.Path("away").rename(name)
+
+
+def older_follower(primary, follower, *commands):
+    """Leaves both stopped, and the follower with a declared copy from before the erasure of the prefix `customer`."""
+    flags = archive_flags(primary)
+    primary.start(*flags).pipeline(("MSET", "customer", SECRET, "other", "stays"), *commands)
+    follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    follower.await_archived(primary.status()["commit_lsn"])
+    copy_all([follower])
+    follower.start()
+    primary.await_followers(1, counting=False)
+    primary.ask("DW.ABORT", HELD)
+    erase(primary, "--prefix", "customer")
+    primary.kill()
+    roll_back([follower])
+    return follower
+
+
+def cluster_with_an_erasure(processes, *flags):
+    """Its nodes are stopped, and have declared copies from before the erasure."""
+    cluster = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, *flags, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
+    cluster.call("MSET", "customer", SECRET, "other", "stays")
+    for node in cluster.nodes:
+        node.await_archived(cluster.primary.status()["commit_lsn"])
+    copy_all(cluster.nodes)
+    fill(await_settled(start_all(cluster.nodes)))
+    erasure = erase(cluster.primary, "--prefix", "customer")
+    await_("the record", lambda: any(pathlib.Path("archive-a").glob(f"*/erasures/{erasure}")))
+    roll_back(cluster.nodes)
+    return cluster
+
+
+def a_promoted_copy_never_serves_erased_keys(primary, follower):
+    older_follower(primary, follower, ("HSET", "customer:hash", "field", SECRET), "MULTI", ("SET", "customer:held", SECRET),
+                   ("DW.PREPARE", HELD, "ACCEPTRISK"))
+    for env in ({}, faked_clock(FAKETIME="-1h")):
+        follower.env = env
+        says(follower.start().ask("GET", "customer"), *SUSPENDED)
+        promote(follower)
+        await_erased(follower)
+        assert follower.call("KEYS", "*") == ["other"] and not follower.call("DW.PREPARED")
+        await_complete(follower)
+        assert not MARKERS.find(follower.dir)
+        roll_back([follower])
+
+
+def an_elected_copy_never_serves_erased_keys(processes):
+    """One node returns late, so the new primary has not heard that it supports erasures."""
+    cluster = cluster_with_an_erasure(processes)
+    *first, last = cluster.nodes
+    for node in start_all(first):
+        await_erased(node)
+    await_erased(last.start())
+    await_complete(await_settled(cluster.nodes))
+    assert not MARKERS.find(*(node.dir for node in cluster.nodes))
+    primary = cluster.fail_over()
+    assert eventually("a read", lambda: primary.ask("MGET", "customer", "other"), lambda reply: isinstance(reply, list)) == [None, "stays"]
+
+
+def a_failover_does_not_hide_the_gap_of_a_copy(processes):
+    cluster = cluster_with_an_erasure(processes)
+    with archive_away("archive-a"):
+        await_settled(start_all(cluster.nodes)).set("customer:2", "new")
+        says(cluster.primary.log(), "may serve erased keys until it can read its archive")
+        cluster.fail_over().set("customer:3", "newer")
+    for node in (cluster.primary, *cluster.followers):
+        eventually("the erasure", lambda node=node: node.ask("MGET", "customer", "customer:2", "customer:3"), lambda reply: reply == [None, "new", "newer"])
+
+
+def a_vote_of_a_copy_makes_the_candidate_search_first(processes):
+    """The candidate is no copy. It was down during the erasure, which the voter has forgotten."""
+    cluster = Shards(processes, archive=True).cluster("a", nodes=3)
+    primary, voter, candidate = cluster.nodes
+    candidate.await_lsn("applied_lsn", primary.set("customer", SECRET))
+    erase(primary, "enables the feature")
+    copy_all([voter])
+    candidate.await_lsn("applied_lsn", primary.set("other", "stays"))
+    candidate.stop()
+    voter.start()
+    primary.await_followers(1)
+    erase(primary, "customer")
+    primary.kill()
+    roll_back([voter])
+    start_all([voter, candidate])
+    dabbawal("promote", candidate.resp, *patiently(candidate))
+    says(candidate.log().partition("this node is now the primary")[0], "serves no keys for now")
+    await_erased(candidate)
+    assert candidate.call("GET", "other") == "stays"
+
+
+def suspended_keys_cannot_be_read_or_changed(primary, follower, other):
+    """The erasure cannot commit until a follower arrives."""
+    older_follower(primary, follower).start("--primary", primary.listen, "--mode", "sync", "--acks", 1, *archive_flags(primary))
+    promote(follower)
+    follower.await_log("cannot apply the archive's erasures again")
+    with follower.connect() as client:
+        client.call("DW.MODE", "ASYNC")
+        for words in (("GET", "customer"), ("MGET", "customer"), ("SCAN", 0), ("DUMP", "customer"), ("GETDEL", "customer"),
+                      ("SET", "customer", "x", "NX", "GET"), ("APPEND", "customer", "x"), ("COPY", "customer", "leak"), ("SET", "new", 1)):
+            says(client.ask(*words), *SUSPENDED)
+    assert SECRET not in tool("export", follower.resp).stdout + tool("feed", follower.resp, "--no-follow", "--from", 0).stdout
+    other.start("--primary", follower.listen)
+    await_erased(follower)
+    assert follower.call("KEYS", "*") == ["other"]
+
+
+def a_late_erasure_loses_no_acknowledged_write(primary, follower):
+    count = 20000
+    older_follower(primary, follower, ("MSET", *(word for i in range(count) for word in (f"customer:{i}", SECRET))))
+    done = threading.Event()
+
+    def write(first):
+        written = set()
+        with follower.connect() as client:
+            for i in itertools.takewhile(lambda _: not done.is_set(), itertools.cycle(range(first, count, 4))):
+                with contextlib.suppress(Refused):
+                    client.call("SET", f"customer:{i}", "new")
+                    written.add(f"customer:{i}")
+        return written
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        try:
+            with archive_away():
+                promote(follower.start())
+                writers = [pool.submit(write, first) for first in range(2)]
+                await_("a write", lambda: follower.call("GET", "customer:0") == "new")
+            follower.await_log("serves its keys again")
+        finally:
+            done.set()
+    assert set(follower.call("KEYS", "customer*")) == set().union(*(writer.result() for writer in writers))
+
+
+def the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy(primary, follower, clone):
+    flags = archive_flags(primary)
+    primary.start(*flags).set("customer", SECRET)
+    shutil.copytree(primary.stop().dir, clone.dir)
+    primary.start()
+    fill(clone.start(*flags))
+    erasure = erase(clone, "customer")
+    clone.stop()
+    follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.set("after the erasure", 1))
+    primary.kill()
+    dabbawal("declare-copy", follower.stop().dir)
+    promote(follower.start())
+    follower.await_log(f"the archive has the erasure {erasure}", "does not apply")
+    assert follower.call("GET", "customer") == SECRET and not erasures(follower)
+
+
+def an_elected_copy_of_a_shard_can_be_confirmed(processes):
+    shards = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, archive=True, etcd=True, lease="10s")
+    a, b = shards.add("a", nodes=3), shards.add("b")
+    shards.await_agreement()
+    shards.move("8192-16383", b)
+    a.call("MSET", LOW, SECRET, f"{LOW}other", "stays")
+    copy_all(a.nodes)
+    await_settled(start_all(a.nodes))
+    shards.await_agreement()
+    dabbawal("erase", a.addresses, LOW)
+    roll_back(a.nodes)
+    await_settled(start_all(a.nodes)).await_log("serves its keys again")
+    shard("confirm", a, b)
+    assert a.call("MGET", LOW, f"{LOW}other") == [None, "stays"]
+
+
+play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_erased_keys, a_failover_does_not_hide_the_gap_of_a_copy,
+     a_vote_of_a_copy_makes_the_candidate_search_first, suspended_keys_cannot_be_read_or_changed,
+     a_late_erasure_loses_no_acknowledged_write, the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy,
+     an_elected_copy_of_a_shard_can_be_confirmed)
