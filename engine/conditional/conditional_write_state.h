@@ -38,7 +38,7 @@ struct conditional_writes {
   struct write_trigger trigger;
   struct key_locks locks;
   struct long_writes long_writes;
-  _Atomic(const char *) exclusive_refusal; /* see exclusive_writer.h */
+  _Atomic(const char *) exclusive_refusal; /* see key_restrictions.h */
 };
 
 static inline bool has_exclusive_writer(const struct conditional_writes *x) {

@@ -24,7 +24,7 @@
 #define BYTES_PER_WRITE (1u << 20)
 
 /* Another primary may have written the keys between two epochs of this node. */
-static int begin_repair(const struct cleanup *c, struct write_view *v) {
+int cleanup_begin_repair(const struct cleanup *c, struct write_view *v) {
   write_view_be_repair(v);
   return write_view_epoch(v) == c->repair_epoch ? DW_OK : dw_fail(DW_STALE, "a new epoch has begun meanwhile");
 }
@@ -34,7 +34,7 @@ static int decide_queued(void *arg, struct write_view *v, dw_batch *out) {
   struct slice key;
   int rc = out->tag ? DW_OK : write_view_require_format_2(v);
   write_view_skip_guard(v);
-  if (rc == DW_OK && c->repair_epoch) rc = begin_repair(c, v);
+  if (rc == DW_OK && c->repair_epoch) rc = cleanup_begin_repair(c, v);
   for (struct slice rest = buf_slice(&c->queued); rc == DW_OK && take_bytes(&rest, &key);)
     rc = c->decide(c, v, out, key);
   if (rc == DW_OK && out->ops && ns_is_database(c->ns)) rc = shard_restart_moves(v);
@@ -104,6 +104,7 @@ static int visit_key(void *arg, struct slice key, struct slice value) {
   if (part != LATER_WHOLE_KEY) rc = cleanup_queue(c, key);
   if (rc == DW_OK && part == LATER_ELEMENTS) rc = cleanup_flush(c); /* one collection may fill a commit */
   r->keys += c->kept == kept;
+  r->kept_keys += c->repair_epoch && c->kept != kept;
   return rc;
 }
 
@@ -156,6 +157,8 @@ static int abort_if_erased(void *arg, const dw_prepared *p) {
 
 static int delete_restored_keys(struct cleanup *c) {
   int rc = erasure_set_count(c->set) ? prepared_each(c->e, NULL, abort_if_erased, c) : DW_OK;
+  /* The remaining transactions' keys stay. A delete may have to wait for one that holds a range. */
+  if (rc == DW_OK && c->repair_epoch) key_restriction_set(c->e, RESTRICTION_SUSPENDED_COMMITS, false);
   c->decide = decide_restored_key;
   c->finish = bypass_merge_rules;
   for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
@@ -253,8 +256,9 @@ static int visit_reservation(void *arg, struct slice key, struct slice value) {
   int rc = reservation_read((const char *)value.data, value.n, &held);
   if (rc == DW_OK && held.amount) rc = erasure_set_match(c->set, held.key.data, held.key.len, &r);
   if (r && c->restoring && later_writes_find(c->later, NS_USER, buf_slice(&held.key)) == LATER_WHOLE_KEY) r = NULL;
-  /* Another cluster's erasure may have left the counter, because it is not linked or has a newer value. */
-  if (rc == DW_OK && r && r->remote) {
+  /* Another cluster's erasure may have left the counter, because it is not linked or has a newer value. So may one that
+   * was applied again. */
+  if (rc == DW_OK && r && (r->remote || (r->kept_keys && !r->linked))) {
     rc = find_stored(c, NS_USER, buf_slice(&held.key), NULL);
     if (rc == DW_OK) r = NULL;
     if (rc == DW_NOT_FOUND) rc = DW_OK;

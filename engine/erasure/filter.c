@@ -182,7 +182,9 @@ static enum erasure_verdict verdict_of(const struct erasure_filter *f, const str
                                        struct data_age age) {
   if (r->remote && !linked) return DATA_KEPT;
   if (!age.lsn) return follows_diverged(f, r->recorded_lsn, r->recorded_ms, age) ? DATA_ERASED : DATA_KEPT;
-  if (!r->remote && age.lsn <= r->recorded_lsn) return DATA_ERASED;
+  if (!r->remote && age.lsn <= r->recorded_lsn) /* an erasure that was applied again keeps the writes of the copy */
+    return r->kept_keys && f->e && r->recorded_lsn <= engine_applied_point(f->e).lsn ? DATA_ERASED_UNLESS_STORED
+                                                                                     : DATA_ERASED;
   const dw_lsn end_lsn = r->cleaned_lsn ? r->cleaned_lsn : r->changed_lsn;
   return linked && r->linked && age.lsn <= end_lsn ? DATA_ERASED_UNLESS_STORED : DATA_KEPT;
 }

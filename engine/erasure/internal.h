@@ -120,6 +120,7 @@ struct cleanup {
   bool may_have_written; /* a write was done or is in doubt */
 };
 void cleanup_postpone(struct cleanup *, dw_lsn recorded_lsn, const char *reason);
+int cleanup_begin_repair(const struct cleanup *, struct write_view *); /* for each write, if repair_epoch is set */
 int cleanup_queue(struct cleanup *, struct slice key);
 /* Scans c->ns, and writes what `visit` queues. `visit` gets the cleanup as its argument. */
 int cleanup_scan(struct cleanup *, struct slice prefix, erasure_visit_fn visit);

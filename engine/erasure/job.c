@@ -105,8 +105,10 @@ static uint64_t current_epoch(dw_engine *e) {
 static int carry_out(struct cleanup *c, enum erasure_action action) {
   struct advance a = {c->set, action, UINT64_MAX, current_epoch(c->e), engine_applied_point(c->e).lsn};
   if (!erasure_set_count(c->set)) return DW_OK;
-  for (size_t i = 0; i < erasure_set_count(c->set); i++)
-    erasure_set_at(c->set, i)->kept_keys = 0; /* this pass counts */
+  for (size_t i = 0; i < erasure_set_count(c->set); i++) {
+    struct erasure *r = erasure_set_at(c->set, i);
+    if (r->linked || r->remote) r->kept_keys = 0; /* this pass counts the linked keys again */
+  }
   const int rc = action == ERASURE_DELETE  ? cleanup_delete_older(c)
                  : action == ERASURE_CLEAN ? cleanup_other_records(c)
                                            : DW_OK;

@@ -29,6 +29,10 @@ uint64_t erasure_age_ms(dw_engine *e, uint64_t recorded_ms) {
   return now_ms < recorded_ms ? UINT64_MAX : now_ms - recorded_ms;
 }
 
+uint64_t erasures_opened_epoch(dw_engine *e) {
+  return erasures_of(e)->opened_epoch;
+}
+
 struct erasure_evidence erasure_evidence_of(dw_engine *e, dw_point reached, uint64_t recorded_ms, uint64_t age_ms) {
   const struct erasures *x = erasures_of(e);
   const bool precedes_start = age_ms >= env_mono_ms(engine_env(e)) - x->opened_ms;
@@ -172,10 +176,11 @@ static int find_commit_time(void *arg, const struct wal_block *b) {
   return DW_NOT_FOUND;
 }
 
-uint64_t erasures_commit_ms(dw_engine *e, dw_lsn lsn) {
+int erasures_commit_ms(dw_engine *e, dw_lsn lsn, uint64_t *ms) {
   struct commit_time t = {.lsn = lsn};
-  if (lsn) (void)visit_log(e, lsn - 1, find_commit_time, &t);
-  return t.wall_ms;
+  const int rc = lsn ? visit_log(e, lsn - 1, find_commit_time, &t) : DW_OK;
+  *ms = t.wall_ms;
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 static int note_later_writes(void *writes, const struct wal_block *b) {
@@ -193,13 +198,20 @@ static int decide_first(void *arg, struct write_view *v, dw_batch *out) {
   return linked_decide_clock(c->set, v, out);
 }
 
+struct repeated_record {
+  const struct cleanup *cleanup;
+  struct erasure erasure;
+};
+
 /* The lost history had the feature, so a node that has not returned yet must not hold the record up. */
 static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
-  struct erasure r = *(const struct erasure *)arg;
+  const struct repeated_record *record = arg;
+  struct erasure r = record->erasure;
   r.stage = ERASURE_DELETED;
   r.purged_ms = r.cleaned_lsn = r.purged_lsn = 0;
   write_view_set_imported(v);
-  return erasure_put(v, out, &r, false);
+  const int rc = cleanup_begin_repair(record->cleanup, v);
+  return rc ? rc : erasure_put(v, out, &r, false);
 }
 
 /* Once the first write has passed the log leader, the log has all writes from before the suspension. The records come
@@ -213,8 +225,10 @@ int erasures_apply_lost(dw_engine *e, struct erasure_set *set, const struct epoc
   if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_first, &c}, NULL);
   if (rc == DW_OK) rc = find_later_writes(e, &writes);
   if (rc == DW_OK) rc = cleanup_delete_older(&c);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++)
-    rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, erasure_set_at(set, i)}, NULL);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++) {
+    struct repeated_record record = {&c, *erasure_set_at(set, i)};
+    rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, &record}, NULL);
+  }
   *kept = c.kept;
   later_writes_free(&writes);
   engine_call_end(e, call);

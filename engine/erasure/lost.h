@@ -44,8 +44,11 @@ uint64_t erasures_evidence_ms(dw_engine *, struct hash128 *id);
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
                              bool trusted, struct erasure_evidence, const struct epoch_hashes *follower);
 
-/* Returns the time of the commit at this LSN in ms since the Unix epoch, or 0 if the log cannot show it. Blocks. */
-uint64_t erasures_commit_ms(dw_engine *, dw_lsn);
+/* Returns the last epoch that this node had when it was opened. A primary has begun that one itself. */
+uint64_t erasures_opened_epoch(dw_engine *);
+/* Sets *ms to the time of the commit at this LSN since the Unix epoch, or to 0 if the log does not have it. Blocks, and
+ * has the errors of reading the log. */
+int erasures_commit_ms(dw_engine *, dw_lsn, uint64_t *ms);
 
 /* For a primary whose keys are suspended (engine/role/withhold.h). Deletes the keys, apart from what was written to
  * them since `start`, and records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and

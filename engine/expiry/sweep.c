@@ -8,7 +8,7 @@
 #include "engine/collections/peek.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/pipeline.h"
-#include "engine/conditional/exclusive_writer.h"
+#include "engine/conditional/key_restrictions.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/write_trigger.h"
 #include "engine/core/internal.h"

@@ -13,7 +13,9 @@
 #include "engine/read/open_handles.h"
 #include "engine/role/withhold.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 
+#define SUSPENSION_POLL_MS 10u
 #define MS 1000000ull
 #define DEFAULT_PROGRESS_MS 1000u
 #define SNAPSHOT_FLAGS (DW_FEED_SNAPSHOT | DW_FEED_SNAPSHOT_ONLY)
@@ -299,13 +301,26 @@ static int over(void) {
                             "forked process");
 }
 
+/* A suspension ends by itself, and DW_STALE would make the reader discard its data. */
+static int await_keys(dw_feed *f, uint32_t wait_ms) {
+  dw_engine *e = f->source.engine;
+  if (f->stage <= IN_SNAPSHOT || !withhold_is_suspended(e)) return withhold_check(e);
+  const uint64_t deadline = now_ns(f) + wait_ms * MS;
+  int rc;
+  while ((rc = engine_goes_on(e)) == DW_OK && withhold_is_suspended(e)) {
+    if (now_ns(f) >= deadline) return DW_TIMEOUT;
+    sleep_ms(SUSPENSION_POLL_MS);
+  }
+  return rc ? rc : withhold_check_role(e);
+}
+
 int dw_feed_next(dw_feed *f, uint32_t wait_ms, const dw_change **out) {
   CANCEL_GUARD;
   if (!f || !out) return dw_fail_null("dw_feed_next", f ? "the output pointer" : "the feed");
   if (f->error) return dw_fail_again(f->error, &f->why);
   if (f->stage == ENDED) return dw_fail(DW_NOT_FOUND, "the snapshot is complete");
   if (!handle_enter(&f->open_handle)) return over();
-  int rc = withhold_check(f->source.engine);
+  int rc = await_keys(f, wait_ms);
   if (rc == DW_OK) rc = f->stage <= IN_SNAPSHOT ? next_in_snapshot(f) : next_in_log(f, wait_ms);
   handle_leave_exclusive(&f->open_handle);
   if (rc == DW_TIMEOUT) return dw_fail(rc, "no new commit has been applied");

@@ -67,7 +67,7 @@ typedef struct dw_unpurged_node {
  * 256. Errors: those of dw_erasure_get. */
 DW_API int dw_erasure_unpurged_nodes(dw_engine *, const char *id, dw_unpurged_node *out, size_t cap, size_t *count);
 
-/* Counts the linked keys that stay although a cluster changed them before it had the erasure, so that they may still
+/* Counts the keys that stay although a cluster changed them before it had the erasure, so that they may still
  * hold erased data. It is the highest count of any one cluster. Erase again to remove them; it then becomes 0.
  * Errors: those of dw_erasure_get. */
 DW_API int dw_erasure_kept_keys(dw_engine *, const char *id, uint64_t *count);

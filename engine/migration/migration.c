@@ -7,7 +7,7 @@
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/failover_safety.h"
-#include "engine/conditional/exclusive_writer.h"
+#include "engine/conditional/key_restrictions.h"
 #include "engine/conditional/key_guard.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/conditional/write_trigger.h"

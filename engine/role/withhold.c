@@ -81,7 +81,7 @@ int withhold_forget(struct env *env, const char *dir) {
 void withhold_suspend(dw_engine *e, const char *why) {
   uint_fast64_t none = 0;
   e->tenure.suspended_why = why;
-  key_restriction_set(e, RESTRICTION_SUSPENDED, true);
+  key_restriction_set(e, RESTRICTION_SUSPENDED | RESTRICTION_SUSPENDED_COMMITS, true);
   if (atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &none, SUSPENDED))
     engine_log(e, DW_LOG_WARN, "this node serves no keys for now: %s", why);
 }
@@ -90,7 +90,7 @@ void withhold_resume(dw_engine *e) {
   uint_fast64_t suspended = SUSPENDED;
   if (atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &suspended, 0))
     engine_log(e, DW_LOG_INFO, "this node serves its keys again");
-  key_restriction_set(e, RESTRICTION_SUSPENDED, false);
+  key_restriction_set(e, RESTRICTION_SUSPENDED | RESTRICTION_SUSPENDED_COMMITS, false);
 }
 
 bool withhold_is_suspended(const dw_engine *e) {

@@ -15,11 +15,11 @@
 #define FIRST_ANSWER_NS (3 * NS_PER_S)
 #define OPENING_SEARCH_NS (60 * NS_PER_S)
 #define RETRY_NS NS_PER_S
-#define FOLLOWER_POLL_NS (200 * NS_PER_MS)
+#define POLL_NS (200 * NS_PER_MS)
 
 #define APPLYING                                                                                                       \
-  "it runs on older data, and lacks an erasure that its archive has. The primary applies it again; if that takes "     \
-  "long, see the primary's log"
+  "it runs on older data, and lacks an erasure that its archive has. A primary with that archive applies it again; "   \
+  "if that takes long, see the primary's log"
 #define SEARCHING "it runs on older data, and is still reading the erasures in its archive"
 
 /* ---- acting on the result -------------------------------------------------------------------------- */
@@ -55,11 +55,21 @@ static bool leave_to_operator(dw_engine *e, const struct lost_at_start *lost) {
 }
 
 /* A primary that was promoted, or has served for long, is no former primary, and withholding would be an outage. */
-static void log_doubt(dw_engine *e, const struct lost_at_start *lost) {
-  engine_log(e, DW_LOG_ERROR,
-             "the archive has the erasure %s, which this cluster lacks and does not apply, because a copy of this "
-             "cluster may have stored it. If it is this cluster's own, erase its keys again",
-             lost->doubtful);
+static void log_unapplied(dw_engine *e, const struct lost_at_start *lost) {
+  if (lost->doubtful[0])
+    engine_log(e, DW_LOG_ERROR,
+               "the archive has the erasure %s, which this cluster lacks and does not apply, because a copy of this "
+               "cluster may have stored it. If it is this cluster's own, erase its keys again",
+               lost->doubtful);
+  if (lost->beyond_log)
+    engine_log(e, DW_LOG_ERROR,
+               "an earlier start has lost %zu erasures, and the log no longer shows which of their keys were written "
+               "since. Erase the keys again; 'dabbawal doctor --compliance' lists the erasures",
+               lost->beyond_log);
+}
+
+static void log_unread_archive(dw_engine *e) {
+  engine_log(e, DW_LOG_WARN, "this node runs on a copy, and may serve erased keys until it can read its archive");
 }
 
 /* Returns false if it must be tried again. */
@@ -76,10 +86,7 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
                " of their keys stay, because they were written since",
                count, kept);
   } else if (rc == DW_NOT_FOUND) { /* no further attempt would change that */
-    engine_log(e, DW_LOG_ERROR,
-               "an earlier start has lost %zu erasures, and the log no longer shows which of their keys were written "
-               "since. Erase the keys again; 'dabbawal doctor --compliance' lists the erasures",
-               count);
+    lost->beyond_log += count;
   } else if (rc != DW_CLOSED && !c->has_logged_failure) {
     engine_log(e, DW_LOG_ERROR, "cannot apply the archive's erasures again; will retry: %s", why.text);
   }
@@ -90,12 +97,21 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
 /* Returns true if nothing is left to do. */
 static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
-  const bool applies = erasure_set_count(&lost->set) && (lost->by_copy || c->is_opening);
+  const bool applies = erasure_set_count(&lost->set) && (lost->by_copy || c->is_opening || c->has_logged_failure);
   const bool has_just_opened = c->checks_opening && epoch_term(c->start.opened_epoch) == epoch_term(current_epoch(e));
-  if (has_just_opened && (leave_to_operator(e, lost) || (applies && leave_to_successor(e, lost)))) return true;
+  if (has_just_opened && (leave_to_operator(e, lost) || ((applies || lost->beyond_log) && leave_to_successor(e, lost))))
+    return true;
   if (applies && !apply(c, lost)) return false;
-  if (lost->doubtful[0]) log_doubt(e, lost);
+  log_unapplied(e, lost);
   return true;
+}
+
+/* An erasure that has arrived in the log no longer counts as lost, but reads see it only once it is applied. */
+static bool may_be_unapplied(struct erasure_check *c) {
+  struct engine_positions now;
+  engine_positions(c->engine, &now);
+  if (!c->resume_lsn || c->resume_lsn > now.tail.lsn) c->resume_lsn = now.tail.lsn;
+  return now.applied.lsn < c->resume_lsn;
 }
 
 /* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
@@ -111,12 +127,15 @@ static uint64_t act(struct erasure_check *c) {
   if (withhold_check_role(e)) c->missing.len = 0;
   if (lost_erasures_at_start(e, &c->missing, c->start, &lost)) {
     again_ns = RETRY_NS;
+  } else if (!erasure_set_count(&lost.set) && withhold_is_suspended(e) && may_be_unapplied(c)) {
+    again_ns = POLL_NS;
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
-  } else if (lost.by_copy && lost.is_in_log) {
+  } else if (lost.by_copy && !lost.has_later_erasure) { /* erasing the keys again must end the wait too */
     withhold_suspend(e, APPLYING);
-    again_ns = FOLLOWER_POLL_NS;
+    again_ns = POLL_NS;
   }
+  if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
   buf_free(&lost.set.bytes);
   if (again_ns) return again_ns;
   if (c->searched) c->checks_opening = false;
@@ -158,6 +177,7 @@ static void run(void *arg) {
     pthread_mutex_unlock(&c->mu);
     if (c->searched < request && search(c) == DW_OK) c->searched = request;
     set_phase(c, CHECK_ACTING);
+    if (c->searched < request && !c->missing.len && withhold_is_suspended(c->engine)) log_unread_archive(c->engine);
     again_ns = act(c);
     if (c->searched < request) again_ns = RETRY_NS;
     pthread_mutex_lock(&c->mu);
@@ -200,14 +220,15 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
   if (is_copy && c->tried < request && c->phase == CHECK_READING)
     withhold_suspend(c->engine, SEARCHING);
   else if (is_copy && (c->tried < request || c->has_failed) && !withhold_is_suspended(c->engine))
-    engine_log(c->engine, DW_LOG_WARN,
-               "this node runs on a copy, and may serve erased keys until it can read its archive");
+    log_unread_archive(c->engine);
   pthread_mutex_unlock(&c->mu);
 }
 
 void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bucket) {
   *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true};
-  if (engine_is_primary(e)) c->start.opened_epoch = c->start.first_epoch = current_epoch(e);
+  const uint64_t opened_epoch = erasures_opened_epoch(e); /* an election may have ended since then */
+  if (engine_is_primary(e) && epoch_term(opened_epoch) == epoch_term(current_epoch(e)))
+    c->start.opened_epoch = c->start.first_epoch = opened_epoch;
   c->checks_opening = c->start.opened_epoch && engine_epochs(e, NULL, 0) > 1;
   service_init(&c->thread, engine_env(e));
   pthread_mutex_init(&c->mu, NULL);

@@ -23,10 +23,11 @@ struct erasure_check {
 
   /* Only the thread uses these. */
   struct node_start start;
-  struct buf missing;  /* what the last search has found, until nothing is left to do */
-  uint64_t searched;   /* the last request that a search has answered */
-  bool checks_opening; /* it opened as the primary, and has not yet acted on a search */
-  bool has_logged_failure;
+  struct buf missing;      /* what the last search has found, until nothing is left to do */
+  uint64_t searched;       /* the last request that a search has answered */
+  bool checks_opening;     /* it opened as the primary, and has not yet acted on a search */
+  bool has_logged_failure; /* the last attempt to apply erasures has failed */
+  dw_lsn resume_lsn;       /* the suspension ends when this is applied; 0 if that is not known yet */
 
   pthread_mutex_t mu; /* guards the rest */
   pthread_cond_t changed;

@@ -3,7 +3,7 @@
 import shutil
 import time
 
-from actions import restore_options
+from actions import erase, restore_options
 from checks import accept_reported_loss, await_shop_writes, status_tells_the_truth, waits_for_puller
 from clients import pause, resume
 from nodes import run
@@ -98,7 +98,7 @@ def restore_with_puller(world, _region, rng):
 
 
 @step
-def start_from_copy(world, region, rng):
+def start_from_copy(world, region, rng, erases=False):
     """copying.md, "Recovering after the loss of all nodes". A frozen node's files are as consistent as a snapshot."""
     node, mark, copy = region.roles()[rng.randrange(2)], region.mark(), f"{world.dir}/disks/copy"
     region.await_applied(node, mark.lsn)
@@ -107,6 +107,8 @@ def start_from_copy(world, region, rng):
     run("cp", "-a", node.dir, copy)
     world.thaw(node)
     time.sleep(rng.uniform(1, 2))
+    if erases:
+        erase(world, region, rng)
     region.mark()
     ended = destroy(world, region, region.members)
     run("mv", copy, node.dir)
@@ -120,6 +122,12 @@ def start_from_copy(world, region, rng):
     declare_replacement(world, region)
     accept_reported_loss(region, mark, ended)
     repair_transfers(world, region)
+
+
+@step
+def start_from_copy_with_erased_keys(world, region, rng):
+    """erasure.md, "A start from older data". Only the archive and the linked clusters still know the erasure."""
+    start_from_copy(world, region, rng, erases=True)
 
 
 @step

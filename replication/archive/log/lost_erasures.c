@@ -102,19 +102,14 @@ struct history {
   dw_lsn oldest_lsn; /* the log has the commits after it */
 };
 
-static void assume_promotion(dw_engine *e, struct history *h, struct wal_pos tail) {
+static void assume_promotion(dw_engine *e, struct history *h, struct wal_pos applied) {
   const uint64_t epoch = epoch_next_term(h->epochs[h->count - 1].epoch, 0);
   h->epochs[h->count++] = (struct epoch_record){.epoch = epoch,
                                                 .wall_ns = env_wall_ns(engine_env(e)),
                                                 .reason = EPOCH_PROMOTED,
-                                                .start = tail,
+                                                .start = applied,
                                                 .gap = DW_GAP_COPY};
   if (!h->node.first_epoch) h->node.first_epoch = epoch;
-}
-
-/* A start as the primary is an operator's decision, which no later commit calls into question. */
-static bool was_opened_as_primary(const struct history *h, const struct epoch_record *at) {
-  return at->epoch <= h->node.opened_epoch && epoch_term(at->epoch) == epoch_term(h->node.opened_epoch);
 }
 
 static int load_history(dw_engine *e, struct history *h) {
@@ -127,11 +122,13 @@ static int load_history(dw_engine *e, struct history *h) {
   if (!h->epochs || !h->preceding_ms) return dw_fail_nomem((cap + 1) * sizeof *h->epochs);
   h->count = least(cap, engine_epochs(e, h->epochs, cap));
   if (!h->count) return dw_fail(DW_STALE, "this node has no data yet");
-  if (h->node.is_copy) assume_promotion(e, h, positions.tail);
-  for (size_t i = 0; i < h->count; i++)
-    if (h->epochs[i].gap == DW_GAP_COPY && !was_opened_as_primary(h, &h->epochs[i]))
-      h->preceding_ms[i] = erasures_commit_ms(e, h->epochs[i].start.lsn);
-  return load_own(e, DW_EVENTUAL, &h->own); /* erasure_lost_by excludes what is merely not applied yet */
+  if (h->node.is_copy) assume_promotion(e, h, positions.applied);
+  int rc = DW_OK;
+  /* Opening a copy as the primary is an operator's decision, which no commit calls into question. */
+  for (size_t i = 0; rc == DW_OK && i < h->count; i++)
+    if (h->epochs[i].gap == DW_GAP_COPY && h->epochs[i].epoch != h->node.opened_epoch)
+      rc = erasures_commit_ms(e, h->epochs[i].start.lsn, &h->preceding_ms[i]);
+  return rc ? rc : load_own(e, DW_EVENTUAL, &h->own); /* erasure_lost_by excludes what is merely not applied yet */
 }
 
 static bool is_covered(const struct erasure_set *own, const struct erasure *r) {
@@ -185,16 +182,20 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   if (!by_time && (r->remote || !seen.later_epoch)) return DW_OK;
   if (!start) start = by_time;
   if (!start || is_failover(start) || is_covered(&h->own, r)) return DW_OK;
+  const bool by_copy = ran_as_copy(h, by_time ? by_time : start + 1, r);
+  if (!by_copy && epoch_term(start->epoch) != epoch_term(h->epochs[h->count - 1].epoch)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
   lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
-  const bool by_copy = ran_as_copy(h, by_time ? by_time : start + 1, r);
   if (!r->remote && !by_copy) {
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;
   }
   start = first_kept_start(h, theirs, start, seen);
+  if (start->start.lsn < h->oldest_lsn) { /* it must not keep the others from being applied */
+    lost->beyond_log++;
+    return DW_OK;
+  }
   if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
-  lost->is_in_log = lost->start.start.lsn >= h->oldest_lsn;
   lost->by_copy |= by_copy;
   return erasure_set_add(&lost->set, r);
 }
@@ -206,6 +207,8 @@ int lost_erasures_at_start(dw_engine *e, const struct buf *missing, struct node_
   int rc = missing->len ? load_history(e, &h) : DW_OK;
   for (size_t i = 0; rc == DW_OK && i < missing->len / sizeof *one; i++)
     rc = add_if_lost_at_start(e, &h, &one[i].record, &one[i].history, lost);
+  for (size_t i = 0; i < erasure_set_count(&h.own); i++)
+    lost->has_later_erasure |= erasure_set_at(&h.own, i)->recorded_lsn > lost->start.start.lsn;
   free(h.epochs);
   free(h.preceding_ms);
   buf_free(&h.own.bytes);

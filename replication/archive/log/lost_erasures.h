@@ -27,7 +27,7 @@ int missing_erasures_read(dw_engine *, struct bucket *, const struct hash128 *cl
 struct node_start {
   uint64_t opened_epoch; /* the one in which it was opened as the primary, or 0 */
   uint64_t first_epoch;  /* the first one in which it has been the primary since it was opened, or 0 */
-  bool is_copy;          /* judge this follower as if it were now promoted with a copy's gap */
+  bool is_copy;          /* judge this follower as if its applied data were now promoted with a copy's gap */
 };
 
 /* Zero-initialize it, and free set.bytes. */
@@ -35,7 +35,8 @@ struct lost_at_start {
   struct erasure_set set;
   struct epoch_record start; /* the earliest one that has lost an erasure of the set */
   dw_lsn last_lsn;           /* the highest LSN at which one was recorded */
-  bool is_in_log;            /* the log has all commits since that start */
+  size_t beyond_log;         /* counts others, whose start is before the log, so that they cannot be applied */
+  bool has_later_erasure;    /* the node has an erasure from after that start */
   bool by_copy;              /* a copy has lost one. The others belong to linked clusters, which send them again */
   bool by_successor;         /* one was recorded by a later primary */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was

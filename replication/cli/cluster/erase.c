@@ -41,7 +41,7 @@ static void print_erasure(const cJSON *r) {
   print_field(r, "waiting_for", "\n  waiting for ", "");
   const double kept = field_number(r, "kept_keys");
   if (kept > 0)
-    printf("\n  not erased: at least %.0f linked key%s that may still hold erased data, because a cluster changed them "
+    printf("\n  not erased: at least %.0f key%s that may still hold erased data, because a cluster changed them "
            "before it had the erasure, or could not tell their age. Erase again, which also removes newer values",
            kept, kept > 1 ? "s" : "");
   const cJSON *node;

@@ -389,8 +389,8 @@ static void check_kept_keys(struct review *r, const cJSON *erasure) {
   char about[NODE_ID_BYTES];
   snprintf(about, sizeof about, "#%.16s", id);
   struct finding *f = findings_add(r->all, "erasure-kept-keys", FINDING_NOTE, about,
-                                   "The erasure %.32s has kept at least %.0f linked key%s that may hold erased data",
-                                   id, count, count > 1 ? "s" : "");
+                                   "The erasure %.32s has kept at least %.0f key%s that may hold erased data", id,
+                                   count, count > 1 ? "s" : "");
   sentences_add(f->advice, "A cluster changed such a key before it had the erasure. Erase again, which also removes "
                            "newer values. This command shows the erasures");
   FIX(r, f, "erasure", "list", r->primary);

@@ -143,8 +143,8 @@ def keys_that_changed_before_the_erasure_arrived_are_reported(a, c):
         await_complete(node)
         assert kept_keys(node) == [3] and report(node, erasure)["kept_keys"] == 3, erasures(node)
         assert node.redis.get("cust:set") == b"newer" and len(keys(node)) == 4
-    says(dabbawal("erasure", "list", a.resp), "not erased: at least 3 linked keys", "Erase again")
-    says(tool("doctor", "--timeout", "20s", a.resp, "--compliance").stdout, "has kept at least 3 linked keys")
+    says(dabbawal("erasure", "list", a.resp), "not erased: at least 3 keys", "Erase again")
+    says(tool("doctor", "--timeout", "20s", a.resp, "--compliance").stdout, "has kept at least 3 keys")
     erase(a, "--prefix", "cust:")
     for node in (a, c):
         await_complete(node, 2)

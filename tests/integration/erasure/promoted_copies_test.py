@@ -8,10 +8,11 @@ import pathlib
 import shutil
 import sys
 import threading
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
-from nodes import Refused, await_settled, dabbawal, faked_clock, kill_and_promote, patiently, tool
+from nodes import Refused, await_settled, dabbawal, faked_clock, patiently, tool
 from processes import await_, eventually
 from scenes import play, says
 from shard_cli import LOW, shard
@@ -67,7 +68,7 @@ def older_follower(primary, follower, *commands):
     primary.start(*flags).pipeline(("MSET", "customer", SECRET, "other", "stays"), *commands)
     follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.status()["commit_lsn"])
     follower.await_archived(primary.status()["commit_lsn"])
-    copy_all([follower])
+    shutil.copytree(follower.stop().dir, f"copy-{follower.name}")
     follower.start()
     primary.await_followers(1, counting=False)
     primary.ask("DW.ABORT", HELD)
@@ -151,7 +152,8 @@ def a_vote_of_a_copy_makes_the_candidate_search_first(processes):
 
 def suspended_keys_cannot_be_read_or_changed(primary, follower, other):
     """The erasure cannot commit until a follower arrives."""
-    older_follower(primary, follower).start("--primary", primary.listen, "--mode", "sync", "--acks", 1, *archive_flags(primary))
+    older_follower(primary, follower, "MULTI", ("SET", "customer:held", SECRET), ("DW.PREPARE", HELD, "ACCEPTRISK"))
+    follower.start("--primary", primary.listen, "--mode", "sync", "--acks", 1, *archive_flags(primary))
     promote(follower)
     follower.await_log("cannot apply the archive's erasures again")
     with follower.connect() as client:
@@ -159,6 +161,7 @@ def suspended_keys_cannot_be_read_or_changed(primary, follower, other):
         for words in (("GET", "customer"), ("MGET", "customer"), ("SCAN", 0), ("DUMP", "customer"), ("GETDEL", "customer"),
                       ("SET", "customer", "x", "NX", "GET"), ("APPEND", "customer", "x"), ("COPY", "customer", "leak"), ("SET", "new", 1)):
             says(client.ask(*words), *SUSPENDED)
+        says(client.ask("DW.COMMIT", HELD, "ACCEPTRISK"), "TIMEOUT", "serves no keys for now")  # a coordinator retries that
     assert SECRET not in tool("export", follower.resp).stdout + tool("feed", follower.resp, "--no-follow", "--from", 0).stdout
     other.start("--primary", follower.listen)
     await_erased(follower)
@@ -191,6 +194,68 @@ def a_late_erasure_loses_no_acknowledged_write(primary, follower):
     assert set(follower.call("KEYS", "customer*")) == set().union(*(writer.result() for writer in writers))
 
 
+def later_work_survives_a_late_erasure(primary, follower):
+    """The transaction's range holds the erasure up, and its commit must get through."""
+    older_follower(primary, follower, ("SELECT", 1), ("SET", "customer", SECRET))
+    with archive_away():
+        promote(follower.start())
+        follower.set("customer:stock", 1234567)
+        follower.call("DW.RESERVE", reservation := token(), "customer:stock", 3, 3600000)
+        follower.pipeline("SELECT 1", "MULTI", "FLUSHDB", ("DW.PREPARE", prepared := token(), "ACCEPTRISK"))
+        reader = follower.connect()
+        reader.call("DW.FEED", "OPEN", "FROM", 0)
+    follower.await_log("serves no keys for now")
+    assert not reader.call("DW.FEED", "READ")
+    eventually("the commit", lambda: follower.ask("DW.COMMIT", prepared), lambda reply: "TIMEOUT" not in str(reply))
+    await_erased(follower)
+    eventually("the cleanup", lambda: erasures(follower), lambda found: found[0]["state"] != "deleting")
+    assert erasures(follower)[0]["kept_keys"] == 1
+    changes = str(reader.call("DW.FEED", "READ"))
+    assert "1234564" in changes and SECRET not in changes, changes
+    follower.call("DW.CONFIRM", reservation)
+
+
+def a_follower_waits_until_it_has_applied_the_erasure(primary, follower):
+    older_follower(primary, follower).start("--primary", primary.listen, "--apply-delay", "1h", *archive_flags(primary))
+    primary.start().await_followers(1, counting=False)
+    follower.await_lsn("written_lsn", primary.status()["commit_lsn"])
+    until = time.monotonic() + 1  # the node checks five times a second
+    while time.monotonic() < until:
+        says(follower.ask("GET", "customer"), *SUSPENDED)
+    await_erased(follower.restart("--primary", primary.listen, *archive_flags(primary)))
+
+
+def a_follower_stops_waiting_once_the_keys_are_erased_again(primary, follower):
+    """The primary has no archive, and its new erasure has another secret than the lost one."""
+    flags = archive_flags(primary)
+    primary.start(*flags).await_archived(primary.set("customer", SECRET))
+    copy_all([primary])
+    fill(primary.start())
+    erase(primary, "customer")
+    roll_back([primary])
+    primary.start("--name", "without-archive")
+    follower.start("--primary", primary.listen, *flags).await_log("serves no keys for now")
+    erase(primary, "customer")
+    await_erased(follower)
+
+
+def an_erasure_from_before_the_log_does_not_hold_up_later_ones(node):
+    flags = archive_flags(node)
+    node.start(*flags).await_archived(node.set("customer", SECRET))
+    for key, own_flags in (("first", ("--name", "without-archive")), ("customer", flags)):
+        shutil.rmtree(f"copy-{node.name}", ignore_errors=True)
+        copy_all([node])
+        fill(node.start(*flags))
+        erase(node, key)
+        roll_back([node])
+        node.start(*own_flags)
+        if key == "first":
+            erase(node, "trims the log")
+            await_complete(node)
+    assert node.call("GET", "customer") is None
+    node.await_log("an earlier start has lost 1 erasures")
+
+
 def the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy(primary, follower, clone):
     flags = archive_flags(primary)
     primary.start(*flags).set("customer", SECRET)
@@ -205,6 +270,9 @@ def the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy(primary, follower,
     promote(follower.start())
     follower.await_log(f"the archive has the erasure {erasure}", "does not apply")
     assert follower.call("GET", "customer") == SECRET and not erasures(follower)
+    says(follower.restart(*flags).ask("GET", "customer"), "STALE", f"delete the object erasures/{erasure}")
+    next(pathlib.Path("archive").glob(f"*/erasures/{erasure}")).unlink()
+    assert follower.restart().call("GET", "customer") == SECRET
 
 
 def an_elected_copy_of_a_shard_can_be_confirmed(processes):
@@ -226,4 +294,5 @@ def an_elected_copy_of_a_shard_can_be_confirmed(processes):
 play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_erased_keys, a_failover_does_not_hide_the_gap_of_a_copy,
      a_vote_of_a_copy_makes_the_candidate_search_first, suspended_keys_cannot_be_read_or_changed,
      a_late_erasure_loses_no_acknowledged_write, the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy,
-     an_elected_copy_of_a_shard_can_be_confirmed)
+     an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
+     a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones)

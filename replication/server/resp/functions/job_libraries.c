@@ -3,7 +3,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch.h"
-#include "engine/conditional/exclusive_writer.h"
+#include "engine/conditional/key_restrictions.h"
 #include "engine/conditional/long_write.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/exec/key_command.h"
