@@ -431,6 +431,7 @@ struct engine_condition {
   bool newer;     /* applying has met what a newer release has written, see `why`; reads go on */
   char store_damage[256]; /* what the store has found in a damaged file, or "" */
   struct commit_stall stall;
+  const char *suspended; /* why the keys are suspended (engine/role/withhold.h), or NULL; static */
   char clock[300]; /* primary: why commits do not go by this node's clock, or "" */
 };
 void engine_condition(dw_engine *, struct engine_condition *);

@@ -16,6 +16,7 @@
 #include "engine/maintenance/scrub_run.h"
 #include "engine/read/key_count.h"
 #include "engine/role/role.h"
+#include "engine/role/withhold.h"
 #include "wal/base/status.h"
 
 void engine_identity(dw_engine *e, struct engine_identity *out) {
@@ -172,6 +173,7 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   c->lease_over = engine_lease_over(e);
   if (is_primary(e)) cluster_time_describe_problem(e, c->clock, sizeof c->clock);
   store_damage_get(e, c->store_damage);
+  if (withhold_is_suspended(e)) c->suspended = e->tenure.suspended_why;
   pthread_mutex_lock(&e->mu);
   c->stall = background_check_stall(e);
   c->stopped = e->trouble.failed_rc != DW_OK;

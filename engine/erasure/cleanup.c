@@ -13,6 +13,7 @@
 #include "engine/format/features.h"
 #include "engine/merge/state.h"
 #include "engine/prepared/prepared.h"
+#include "engine/prepared/record.h"
 #include "engine/read/snapshot.h"
 #include "engine/shard/shard.h"
 #include "engine/txn/reservations.h"
@@ -144,15 +145,24 @@ static int keep_locked_key(void *arg, const dw_lock *l) {
                   : later_writes_add_key(c->later, database_ns(l->database), (struct slice){l->key.data, l->key.size});
 }
 
-/* Aborts a prepared transaction that may hold an erased key. Its commit would bring the key back. One that was prepared
+static int discard(dw_engine *e, const dw_prepared *p) {
+  const int rc = prepared_discard(e, &p->id);
+  if (rc == DW_OK)
+    engine_log(e, DW_LOG_WARN,
+               "the prepared transaction %s was dropped, because it holds an erased key. If it has committed in other "
+               "clusters, apply its other writes again",
+               prepared_id_text(&p->id).text);
+  return rc;
+}
+
+/* Drops a prepared transaction that may hold an erased key. Its commit would bring the key back. One that was prepared
  * after the erasure is a later write, and its keys cannot be changed while it holds them. */
 static int abort_if_erased(void *arg, const dw_prepared *p) {
   struct cleanup *c = arg;
   const bool is_later = c->later->start && p->prepared_ms >= c->later->start->wall_ns / 1000000u;
-  const int rc =
-      is_later ? DW_OK : dw_prepared_locks(c->e, NULL, &p->id, see_lock, &(struct lock_check){c, p->prepared_ms});
-  if (rc == DW_OK) return dw_prepared_locks(c->e, NULL, &p->id, keep_locked_key, c);
-  return rc == DW_CONFLICT ? dw_prepared_abort(c->e, NULL, &p->id, DW_PREPARED_FORCE, NULL) : rc;
+  int rc = is_later ? DW_OK : dw_prepared_locks(c->e, NULL, &p->id, see_lock, &(struct lock_check){c, p->prepared_ms});
+  if (rc == DW_OK) rc = dw_prepared_locks(c->e, NULL, &p->id, keep_locked_key, c);
+  return rc == DW_CONFLICT ? discard(c->e, p) : rc == DW_NOT_FOUND ? DW_OK : rc; /* someone else may have aborted it */
 }
 
 static int delete_restored_keys(struct cleanup *c) {
@@ -189,7 +199,7 @@ static int visit_prepared(void *arg, const dw_prepared *p) {
   struct holder_search s = {.c = arg, .prepared = p};
   const int rc = dw_prepared_locks(s.c->e, NULL, &p->id, find_remote_erasure, &s);
   if (rc || !s.found) return rc == DW_NOT_FOUND ? DW_OK : rc;
-  if (s.c->offline) return dw_prepared_abort(s.c->e, NULL, &p->id, DW_PREPARED_FORCE, NULL);
+  if (s.c->offline) return discard(s.c->e, p);
   if (s.found->stage == ERASURE_RECEIVED)
     s.found->kept_keys++;
   else

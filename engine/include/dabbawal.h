@@ -989,7 +989,8 @@ enum {
   DW_PROBLEM_ARCHIVE_MAINTENANCE = 1 << 18, /* checking the archive, merging its objects or making a base backup keeps failing */
   DW_PROBLEM_REMOVED = 1 << 19, /* this node was removed from the cluster; it no longer replicates and cannot be promoted */
   DW_PROBLEM_STORE_DAMAGED = 1 << 20, /* a file of the store is corrupt or unreadable, so reads of some keys fail */
-  DW_PROBLEM_COMMIT_STALLED = 1 << 21 /* a primary's writes have made no progress for 5 s, and no other problem explains it */
+  DW_PROBLEM_COMMIT_STALLED = 1 << 21, /* a primary's writes have made no progress for 5 s, and no other problem explains it */
+  DW_PROBLEM_KEYS_SUSPENDED = 1 << 22 /* this node runs on a copy, and serves no keys until a lost erasure is applied again */
 };
 
 /* Returns the bits of all that is wrong, 0: nothing. text (may be NULL) gets the reasons, most serious first, at most `cap` bytes

@@ -31,6 +31,7 @@ struct prepared_step {
   char decider[DW_CLUSTER_ID_BYTES];
   uint32_t participant;
   bool predates_gap;     /* only for the asker of a question: as in its dw_prepared */
+  bool discards;         /* only for an abort: see prepared_discard */
   write_decide_fn check; /* may be NULL. It runs first, with the step as its argument, and its error refuses the step */
   dw_txn_state state;    /* the result; valid once the write has completed with DW_OK */
   bool has_scanned;      /* private: it has scanned for expired outcomes, from `expired_from` on */
@@ -40,6 +41,10 @@ struct prepared_step {
  * with PRIORITY_EXEMPT, so that overload cannot refuse it. If it is the write's own decide function, and not
  * called by another one, the write overtakes those of its stream that wait for a lock. */
 int prepared_step_decide(void *step, struct write_view *, dw_batch *out);
+
+/* Drops a prepared transaction like a forced abort. If it began before a gap, it may have committed in the lost
+ * history, so its outcome stays unknown. Blocks, and has the errors of dw_prepared_abort. */
+int prepared_discard(dw_engine *, const dw_token *id);
 
 /* ---- reading; any thread, on any node -------------------------------------------------------------- */
 

@@ -190,7 +190,9 @@ static int commit_or_abort(const struct prepared_context *c, const struct prepar
         "transaction %s is unknown; see 'dabbawal prepared resolve'",
         prepared_id_text(&s->id).text);
   /* A caller must be able to abort a refused prepare. If the id may be lost, that only stops a late prepare. */
-  finish(c, s, may_be_lost(c, &s->id, r) && !(s->flags & DW_PREPARED_FORCE) ? DW_TXN_FORGOTTEN : wanted, r);
+  const bool is_unknown =
+      s->discards ? rules_predates_gap(c, &s->id, r) : may_be_lost(c, &s->id, r) && !(s->flags & DW_PREPARED_FORCE);
+  finish(c, s, is_unknown ? DW_TXN_FORGOTTEN : wanted, r);
   return DW_OK;
 }
 

@@ -250,6 +250,11 @@ int dw_prepared_abort(dw_engine *e, const dw_write_options *wo, const dw_token *
   return run("dw_prepared_abort", e, wo, id, &(struct prepared_step){.action = PREPARED_ABORT, .flags = flags}, lsn);
 }
 
+int prepared_discard(dw_engine *e, const dw_token *id) {
+  struct prepared_step step = {.action = PREPARED_ABORT, .flags = DW_PREPARED_FORCE, .discards = true};
+  return run("prepared_discard", e, NULL, id, &step, NULL);
+}
+
 int dw_prepared_forget(dw_engine *e, const dw_write_options *wo, const dw_token *id, unsigned flags) {
   CANCEL_GUARD;
   return run("dw_prepared_forget", e, wo, id, &(struct prepared_step){.action = PREPARED_FORGET, .flags = flags}, NULL);

@@ -35,7 +35,8 @@ static bool leave_to_successor(dw_engine *e, const struct lost_at_start *lost) {
   if (leaves)
     withhold_begin(e, lost->last_lsn,
                    "it was started from older data, and lacks an erasure that its archive has. Let it follow the newer "
-                   "primary, or restore the cluster from the archive");
+                   "primary. If that one was rolled back too, stop this node and promote another, or restore the "
+                   "cluster from the archive");
   return leaves;
 }
 
@@ -131,7 +132,7 @@ static uint64_t act(struct erasure_check *c) {
     again_ns = POLL_NS;
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
-  } else if (lost.by_copy && !lost.has_later_erasure) { /* erasing the keys again must end the wait too */
+  } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
     withhold_suspend(e, APPLYING);
     again_ns = POLL_NS;
   }

@@ -15,7 +15,8 @@ enum {
   BROKEN = RESTART_HELPS | DW_PROBLEM_STORE | DW_PROBLEM_LOG_DAMAGED,
   REPLACED = DW_PROBLEM_FENCED | DW_PROBLEM_LEASE_OVER | DW_PROBLEM_REMOVED,
   LACKS_FOLLOWERS = DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT,
-  NO_WRITES = BROKEN | REPLACED | LACKS_FOLLOWERS | DW_PROBLEM_DISK_FULL | DW_PROBLEM_COMMIT_STALLED
+  NO_WRITES =
+      BROKEN | REPLACED | LACKS_FOLLOWERS | DW_PROBLEM_DISK_FULL | DW_PROBLEM_COMMIT_STALLED | DW_PROBLEM_KEYS_SUSPENDED
 };
 
 static void add(struct health *h, uint32_t problem, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
@@ -144,6 +145,8 @@ void health_evaluate(const dw_status *s, const struct health_facts *f, struct he
   judge_disk(s, &f->engine, h);
   if (s->tls != DW_TLS_DEFAULT) judge_certificate(s, h);
   judge_archive(s, h);
+  if (f->engine.suspended)
+    add(h, DW_PROBLEM_KEYS_SUSPENDED, "this node serves no keys for now: %s", f->engine.suspended);
   if (f->removed) add(h, DW_PROBLEM_REMOVED, REMOVED_TEXT);
   if (s->role == DW_PRIMARY)
     judge_primary(s, f, h);
@@ -153,10 +156,10 @@ void health_evaluate(const dw_status *s, const struct health_facts *f, struct he
 
 const char *health_name(unsigned bit) {
   static const char *const names[HEALTH_PROBLEMS] = {
-      "log-stopped",         "disk-hangs",    "store-refuses",   "log-damaged",   "disk-full",      "fenced",
-      "lease-over",          "few-followers", "writes-in-doubt", "degraded",      "refused",        "not-following",
-      "clock-wrong",         "log-newer",     "certificate",     "archive-gap",   "archive-behind", "archive-loss",
-      "archive-maintenance", "removed",       "store-damaged",   "commit-stalled"};
+      "log-stopped",         "disk-hangs",    "store-refuses",   "log-damaged",    "disk-full",      "fenced",
+      "lease-over",          "few-followers", "writes-in-doubt", "degraded",       "refused",        "not-following",
+      "clock-wrong",         "log-newer",     "certificate",     "archive-gap",    "archive-behind", "archive-loss",
+      "archive-maintenance", "removed",       "store-damaged",   "commit-stalled", "keys-suspended"};
   return bit < HEALTH_PROBLEMS ? names[bit] : "unknown";
 }
 

@@ -7,6 +7,7 @@
  *   store or log failure no              no               no             no
  *   damaged store file   no              yes              as the primary yes
  *   stalled commits      no              no               yes            yes
+ *   suspended keys       no              no               once it ends   yes
  *   disk full            no              no               yes            yes
  *   fenced, lease over   no              no               no             no
  *   too few followers    no              no               yes            yes
@@ -29,7 +30,7 @@
 #include "engine/core/engine.h"
 #include "replication/stream/follower_reasons.h"
 
-#define HEALTH_PROBLEMS 22u /* The number of bits in dw_problems. */
+#define HEALTH_PROBLEMS 23u /* The number of bits in dw_problems. */
 #define HEALTH_WHY_BYTES 320u
 /* All problems except the warnings that have their own status fields. */
 #define HEALTH_SERIOUS (~(uint32_t)(DW_PROBLEM_DEGRADED | DW_PROBLEM_CERTIFICATE))

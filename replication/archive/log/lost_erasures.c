@@ -8,6 +8,7 @@
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/lost.h"
+#include "replication/archive/log/archive_keys.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
@@ -69,9 +70,22 @@ struct missing_erasure {
   struct archived_history history;
 };
 
+/* A data key may be newer than the node's data. The archive's keys stay out of the node's own ring. */
+static int read_with_archived_keys(dw_engine *e, struct bucket *bucket, const struct erasure_name *name,
+                                   struct key_ring **archived, struct missing_erasure *out) {
+  const struct key_ring *own = encryption_ring(e);
+  int rc = archive_erasures_read(bucket, name, own, &out->record, &out->history);
+  if (rc != DW_BAD_KEY || !own) return rc;
+  if (!*archived && ((rc = key_ring_open(engine_env(e), NULL, false, key_ring_source(own), archived)) ||
+                     (rc = archive_keys_load(bucket, &name->cluster, *archived))))
+    return rc;
+  return archive_erasures_read(bucket, name, *archived, &out->record, &out->history);
+}
+
 int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, struct buf *missing) {
   struct buf names = {0};
   struct erasure_set own = {0};
+  struct key_ring *archived_keys = NULL;
   int rc = archive_erasures_list(bucket, cluster, &names);
   if (rc == DW_OK && names.len) rc = load_own(e, DW_EVENTUAL, &own);
   const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
@@ -79,7 +93,7 @@ int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash
   for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
     struct missing_erasure one;
     if (erasure_set_find(&own, &name[i].id)) continue;
-    rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &one.record, &one.history);
+    rc = read_with_archived_keys(e, bucket, &name[i], &archived_keys, &one);
     if (rc == DW_OK) {
       rc = buf_append(missing, &one, sizeof one);
     } else if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED) {
@@ -88,6 +102,7 @@ int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash
       rc = DW_OK;
     }
   }
+  key_ring_close(archived_keys);
   buf_free(&own.bytes);
   buf_free(&names);
   return rc;
@@ -207,8 +222,6 @@ int lost_erasures_at_start(dw_engine *e, const struct buf *missing, struct node_
   int rc = missing->len ? load_history(e, &h) : DW_OK;
   for (size_t i = 0; rc == DW_OK && i < missing->len / sizeof *one; i++)
     rc = add_if_lost_at_start(e, &h, &one[i].record, &one[i].history, lost);
-  for (size_t i = 0; i < erasure_set_count(&h.own); i++)
-    lost->has_later_erasure |= erasure_set_at(&h.own, i)->recorded_lsn > lost->start.start.lsn;
   free(h.epochs);
   free(h.preceding_ms);
   buf_free(&h.own.bytes);

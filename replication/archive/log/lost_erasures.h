@@ -36,7 +36,6 @@ struct lost_at_start {
   struct epoch_record start; /* the earliest one that has lost an erasure of the set */
   dw_lsn last_lsn;           /* the highest LSN at which one was recorded */
   size_t beyond_log;         /* counts others, whose start is before the log, so that they cannot be applied */
-  bool has_later_erasure;    /* the node has an erasure from after that start */
   bool by_copy;              /* a copy has lost one. The others belong to linked clusters, which send them again */
   bool by_successor;         /* one was recorded by a later primary */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was

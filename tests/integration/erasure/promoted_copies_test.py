@@ -6,13 +6,14 @@ import contextlib
 import itertools
 import pathlib
 import shutil
+import socket
 import sys
 import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
-from nodes import Refused, await_settled, dabbawal, faked_clock, patiently, tool
+from nodes import HOST, Refused, await_settled, dabbawal, faked_clock, patiently, tool
 from processes import await_, eventually
 from scenes import play, says
 from shard_cli import LOW, shard
@@ -65,7 +66,7 @@ def archive_away(name="archive"):
 def older_follower(primary, follower, *commands):
     """Leaves both stopped, and the follower with a declared copy from before the erasure of the prefix `customer`."""
     flags = archive_flags(primary)
-    primary.start(*flags).pipeline(("MSET", "customer", SECRET, "other", "stays"), *commands)
+    primary.start("--node-id", 1, *flags).pipeline(("MSET", "customer", SECRET, "other", "stays"), *commands)
     follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.status()["commit_lsn"])
     follower.await_archived(primary.status()["commit_lsn"])
     shutil.copytree(follower.stop().dir, f"copy-{follower.name}")
@@ -98,9 +99,14 @@ def a_promoted_copy_never_serves_erased_keys(primary, follower):
     for env in ({}, faked_clock(FAKETIME="-1h")):
         follower.env = env
         says(follower.start().ask("GET", "customer"), *SUSPENDED)
+        says(follower.await_finding("keys-suspended")["what"], "serves no keys")
         promote(follower)
         await_erased(follower)
-        assert follower.call("KEYS", "*") == ["other"] and not follower.call("DW.PREPARED")
+        assert follower.call("KEYS", "*") == ["other"] and "keys-suspended" not in follower.problems()
+        assert not follower.call("DW.PREPARED")
+        follower.await_log(HELD, "was dropped")
+        assert follower.call("DW.DECISION", HELD, follower.status()["cluster_id"]) == "unknown"  # it may have committed
+        dabbawal("forget", follower.resp, 1)
         await_complete(follower)
         assert not MARKERS.find(follower.dir)
         roll_back([follower])
@@ -123,7 +129,7 @@ def a_failover_does_not_hide_the_gap_of_a_copy(processes):
     cluster = cluster_with_an_erasure(processes)
     with archive_away("archive-a"):
         await_settled(start_all(cluster.nodes)).set("customer:2", "new")
-        says(cluster.primary.log(), "may serve erased keys until it can read its archive")
+        cluster.primary.await_log("may serve erased keys until it can read its archive")
         cluster.fail_over().set("customer:3", "newer")
     for node in (cluster.primary, *cluster.followers):
         eventually("the erasure", lambda node=node: node.ask("MGET", "customer", "customer:2", "customer:3"), lambda reply: reply == [None, "new", "newer"])
@@ -145,8 +151,9 @@ def a_vote_of_a_copy_makes_the_candidate_search_first(processes):
     roll_back([voter])
     start_all([voter, candidate])
     dabbawal("promote", candidate.resp, *patiently(candidate))
-    says(candidate.log().partition("this node is now the primary")[0], "serves no keys for now")
     await_erased(candidate)
+    candidate.await_log("this node is now the primary")
+    says(candidate.log().partition("this node is now the primary")[0], "serves no keys for now")
     assert candidate.call("GET", "other") == "stays"
 
 
@@ -275,6 +282,28 @@ def the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy(primary, follower,
     assert follower.restart().call("GET", "customer") == SECRET
 
 
+def a_data_key_that_is_newer_than_the_copy_comes_from_the_archive(node):
+    key = pathlib.Path("master.key").absolute()
+    dabbawal("keys", "init", key)
+    node.start("--key-file", key, *archive_flags(node)).await_archived(node.set("customer", SECRET))
+    copy_all([node])
+    dabbawal("keys", "rotate", node.start().resp, "--data")
+    erase(node, "customer")
+    roll_back([node])
+    assert node.start().call("GET", "customer") is None
+
+
+def an_archive_that_hangs_does_not_block_a_promotion(primary, follower):
+    older_follower(primary, follower)
+    with socket.create_server((HOST, 0)) as silent:
+        follower.env = {"AWS_ENDPOINT_URL": f"http://{HOST}:{silent.getsockname()[1]}", "no_proxy": "*",
+                        "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+        promote(follower.start("--primary", primary.listen, "--archive", "s3://bucket/hangs"))
+        follower.await_log("may serve erased keys until it can read its archive")
+        assert follower.call("GET", "other") == "stays"
+        follower.stop()
+
+
 def an_elected_copy_of_a_shard_can_be_confirmed(processes):
     shards = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, archive=True, etcd=True, lease="10s")
     a, b = shards.add("a", nodes=3), shards.add("b")
@@ -295,4 +324,5 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      a_vote_of_a_copy_makes_the_candidate_search_first, suspended_keys_cannot_be_read_or_changed,
      a_late_erasure_loses_no_acknowledged_write, the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
-     a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones)
+     a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
+     a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)

@@ -138,6 +138,11 @@ static const struct problem {
     /* @problem commit-stalled (fails no check): This has lasted for 5 seconds, and no other problem explains it. */
     {"commit-stalled", FINDING_CRITICAL, "has writes that are making no progress",
      "Check what the details name: the node's disk, a long script, or the followers. Writes resume automatically"},
+    /* @problem keys-suspended (fails no check): It has [started from older
+     *   data](docs/operations/security/erasure.md#a-start-from-older-data). */
+    {"keys-suspended", FINDING_CRITICAL, "serves no keys until an erasure that its data lacks is applied again",
+     "Make sure that the cluster has a primary with the same --archive, and check that node's log. Reads and writes "
+     "resume automatically"},
 };
 
 static const struct problem *problem_called(const char *name) {
