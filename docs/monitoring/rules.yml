@@ -147,6 +147,15 @@ groups:
           action: Run dabbawal status to see what the primary is doing.
           runbook: docs/monitoring/health.md#stalled-commits
 
+      - alert: DabbawalKeysSuspended
+        expr: dabbawal_problem{problem="keys-suspended"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} runs on older data, and serves no keys until a lost erasure is applied again."
+          action: Make sure that the cluster has a primary with the same archive, and read that node's log.
+          runbook: docs/operations/security/erasure.md#a-start-from-older-data
+
       - alert: DabbawalRoleHookFailed
         expr: dabbawal_role_hook_failed == 1
         labels: {severity: critical}

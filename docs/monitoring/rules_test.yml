@@ -205,6 +205,18 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalCommitsStalled", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="commit-stalled"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalRoleHookFailed", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
 
+  - name: suspended keys fire only if they stay suspended
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="keys-suspended"}', values: 1 0 1 1}
+    alert_rule_test:
+      - {alertname: DabbawalKeysSuspended, eval_time: 2m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalKeysSuspended", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="keys-suspended"}'}
+
   - name: log damage is repaired from a peer the first time, but not the second time
     interval: 1m
     input_series:
