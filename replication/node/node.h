@@ -478,6 +478,7 @@ void peer_identity_learned(struct node *, size_t i, const struct msg_fenced *); 
 void peer_identity_failed(struct node *, size_t i, uint64_t refuser); /* node id; 0: nobody has refused */
 void peer_identity_new_follower(struct node *, const struct peer *);      /* it said HELLO, or has acknowledged for the first time */
 bool peer_identity_follows(const struct node *, uint64_t node_id); /* it is connected here as an admitted follower */
+const struct msg_hello *peer_identity_hello(const struct node *, uint64_t node_id); /* of such a follower, or NULL */
 void peer_identity_members_heard(struct node *, const struct msg_members *); /* before members_told */
 void peer_identity_pump(struct node *, uint64_t now_ns, bool tick);
 

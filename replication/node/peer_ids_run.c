@@ -65,10 +65,14 @@ int peer_identity_setup(struct node *n, const struct asker *peers, size_t count)
 
 /* ---- answers from peers ------------------------------------------------------------------------ */
 
-bool peer_identity_follows(const struct node *n, uint64_t node_id) {
+const struct msg_hello *peer_identity_hello(const struct node *n, uint64_t node_id) {
   for (const struct peer *p = n->peers; p; p = p->next)
-    if (p->conn && p->admitted && shipper_hello(p->ship)->node_id == node_id) return true;
-  return false;
+    if (p->conn && p->admitted && shipper_hello(p->ship)->node_id == node_id) return shipper_hello(p->ship);
+  return NULL;
+}
+
+bool peer_identity_follows(const struct node *n, uint64_t node_id) {
+  return peer_identity_hello(n, node_id) != NULL;
 }
 
 /* The node that previously answered at the address is no longer a peer, unless another address maps to it. It is

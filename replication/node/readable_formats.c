@@ -82,7 +82,11 @@ void formats_pump(struct node *n) {
   if (n->follow) follow_formats(n);
 }
 
+/* A follower reports only changes in its stream. Nothing would correct an older report that arrives later on another
+ * connection, so the stream's report counts while it is connected. */
 void formats_heard(struct node *n, uint64_t node_id, const struct msg_formats *m) {
+  const struct msg_hello *following = peer_identity_hello(n, node_id);
+  if (following) m = &following->formats;
   engine_known_reads(n->e, node_id, m->reads, m->lowest);
   engine_known_features(n->e, node_id, m->features & ~(NODE_MAY_LACK_WRITES | NODE_PRIORITY_FLAGS | NODE_WANTS_COMMIT),
                         m->shared_features);

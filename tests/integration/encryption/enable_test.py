@@ -5,11 +5,14 @@ import contextlib
 import json
 import os
 import pathlib
+import socket
 import sys
+import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import tool
 from processes import await_
+from relays import DelayingRelay
 from scenes import play, says
 
 MARKER = "Zq7marker"
@@ -67,6 +70,31 @@ def a_restarted_follower_gets_the_commits_that_it_needs(primary, relay, leaf):
     await_encrypted(primary)
     leaf.restart(leaf.flags[0])
     await_encrypted(relay, leaf)
+
+
+def a_late_answer_does_not_undo_the_report_of_a_follower(primary, follower):
+    """A primary asks its peers on separate connections, so an answer can arrive after a newer report in the stream."""
+    class Relay(DelayingRelay):
+        def copy(self, source, target):
+            super().copy(source, target)
+            if source is self.muted:
+                taken.set()  # the primary has closed the connection
+
+    key, relay, taken = new_key(), Relay(follower, follower.listen), threading.Event()
+    follower.follows = primary
+    primary.start().set("k", "v")
+    follower.start(key)
+    primary.restart(key, "--peers", f"{primary.peer},{relay.address}").await_followers(1)
+    primary.stop()
+    relay.mute_from(b"\0")
+    primary.start().await_followers(1)
+    relay.await_held()
+    enable(primary)
+    await_encrypted(primary, follower)  # the follower has nothing more to report
+    relay.listener.shutdown(socket.SHUT_RD)  # so that no further answer corrects it
+    relay.resume()
+    await_("the primary to read the answer", taken.is_set)
+    primary.call("DW.KEYS", "ENABLE")
 
 
 def nothing_changes_while_a_cascaded_follower_is_away(primary, relay, leaf):
@@ -135,6 +163,6 @@ def the_audit_log_has_the_result(node):
 
 
 play(an_idle_cluster_ends_without_plain_text, a_restarted_follower_gets_the_commits_that_it_needs,
-     nothing_changes_while_a_cascaded_follower_is_away,
+     a_late_answer_does_not_undo_the_report_of_a_follower, nothing_changes_while_a_cascaded_follower_is_away,
      nothing_changes_while_a_follower_is_away_for_longer_than_the_log_is_kept, diverged_writes_are_encrypted,
      a_key_file_that_all_can_read_is_reported, the_audit_log_has_the_result)

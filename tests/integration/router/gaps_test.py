@@ -14,7 +14,8 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Node, Router, kill_and_promote, peers, tool
 from processes import PATIENCE_S, await_
-from routed import DelayingRelay, Raw, Relay, await_applied, new_cluster, promote_by_force, switch_over
+from relays import DelayingRelay, Relay
+from routed import Raw, await_applied, new_cluster, promote_by_force, switch_over
 from scenes import PASSWORD, add_user, has_lua, play
 
 EVENTS, SETS = "--notify-keyspace-events=E$", "__keyevent@0__:set"

@@ -5,7 +5,8 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, Router, peers
-from routed import DelayingRelay, Raw, switch_over
+from relays import DelayingRelay
+from routed import Raw, switch_over
 from scenes import play
 
 

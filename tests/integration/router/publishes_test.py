@@ -8,7 +8,8 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, Router, attempt, kill_and_promote, peers, tool
 from processes import await_
-from routed import Raw, Relay, await_applied, new_cluster
+from relays import Relay
+from routed import Raw, await_applied, new_cluster
 from scenes import PASSWORD, add_user, play
 
 

@@ -1,14 +1,11 @@
 """Helpers for the tests in this folder. Each test takes SOURCE_DIR BUILD_DIR [TEST...]."""
 
-import contextlib
-import socket
 import sys
-import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from nodes import Client, Node, Router, dabbawal, patiently, peers
-from processes import HOST, await_
+from relays import Relay
 
 
 class Raw(Client):
@@ -30,88 +27,6 @@ class Raw(Client):
 
     def expect_end(self):
         assert self.file.read() == b""
-
-
-class Relay:
-    """Stands between the router and a node, and can lose the replies of a connection."""
-
-    def __init__(self, node):
-        self.node, self.word, self.muted = node, None, None
-        self.listener = socket.create_server((HOST, 0))
-        self.address = f"{HOST}:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            router = self.listener.accept()[0]
-            with contextlib.suppress(OSError):
-                node = socket.create_connection((HOST, self.node.resp))
-                for ends in ((router, node), (node, router)):
-                    threading.Thread(target=self.copy, args=ends, daemon=True).start()
-
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 20):
-                self.look_for_word(source, data)
-                if target is not self.muted:
-                    target.sendall(self.rewrite(data, source, target))
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_WR)
-
-    def rewrite(self, data, _source, _target):
-        """Returns the bytes to forward. A subclass can change them."""
-        return data
-
-    def look_for_word(self, source, data):
-        if self.word and self.word in data:
-            self.word, self.muted = None, source
-
-    def mute_from(self, word):
-        self.word, self.muted = word, None
-
-    def cut(self):
-        self.muted.shutdown(socket.SHUT_RDWR)
-
-
-class DelayingRelay(Relay):
-    """After delay(word), holds back the data with that word, and all that follows it on its connection, until resume().
-
-    The replies of a muted connection are held back in the same way."""
-
-    def __init__(self, node):
-        self.delayed, self.held, self.resumed = None, None, threading.Event()
-        self.delivers = self.continues = True
-        super().__init__(node)
-
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 20):
-                self.look_for_word(source, data)
-                is_delayed = target is self.muted or (self.delayed and self.delayed in data)
-                if is_delayed:
-                    self.held = data
-                    self.resumed.wait()
-                if not is_delayed or self.delivers:
-                    target.sendall(data)
-                if is_delayed and not self.continues:
-                    break
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_WR)
-
-    def delay(self, word):
-        self.delayed = word
-
-    def await_held(self):
-        return await_("the delayed data", lambda: self.held)
-
-    def resume(self):
-        self.await_held()
-        self.resumed.set()
-
-    def end_connection(self, delivers):
-        """Ends the connection. If `delivers` is true, the relay sends the held data first."""
-        self.delivers, self.continues = delivers, False
-        self.resume()
 
 
 def relayed(processes):

@@ -7,10 +7,9 @@ import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/router")
 from nodes import Node, Refused, Router, dabbawal
 from processes import await_, eventually
-from routed import DelayingRelay, Relay
+from relays import DelayingRelay, Relay
 from scenes import play
 from shard_cluster import PASSWORD, SLOTS, Shard, Shards, key_in, key_slot
 
