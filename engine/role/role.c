@@ -429,7 +429,9 @@ int role_decide(dw_engine *e, const struct wal_recovery *rec) {
   if (rc || owner == 0) return rc;
   bool candidate = e->node.promised_epoch > rec->end.epoch && e->node.promised_node == e->node.node_id;
   bool spent = epoch_next_opening(epochs_last_taken(e), 0) == 0;
-  bool primary = owner == e->node.node_id && !candidate && !e->node.follows && !spent;
+  /* A coordinator names the last primary, but the other nodes may have more than a copy of that node. */
+  const bool needs_election = e->opt.stay_follower && engine_clustered(e) && history_unverified(e);
+  bool primary = owner == e->node.node_id && !candidate && !e->node.follows && !spent && !needs_election;
   if (primary == is_primary(e)) return DW_OK;
   engine_log(
       e, DW_LOG_WARN,
@@ -438,6 +440,7 @@ int role_decide(dw_engine *e, const struct wal_recovery *rec) {
       owner != e->node.node_id ? "another node"
       : candidate              ? "this node, but it has since been a candidate for a newer epoch that it did not begin"
       : spent                  ? "this node, but its term has no epoch numbers left, so the node must be promoted"
+      : needs_election         ? "this node, but it runs on a copy of its data, so it must win an election"
       : primary                ? "this node"
                                : "this node, but it has since become a follower");
   atomic_store(&e->role, primary ? DW_PRIMARY : DW_FOLLOWER);

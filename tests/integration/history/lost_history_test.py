@@ -10,9 +10,10 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/integration/two_phase")
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from clusters import listed, start_sync
-from nodes import Router, await_failover_ready, dabbawal, kill_and_promote, peers, run
+from nodes import Router, await_failover_ready, await_settled, dabbawal, kill_and_promote, peers, run
 from processes import await_, free_ports
 from scenes import play, refusal, says
+from shard_cluster import Shards
 
 
 def prepare(node, key, *options):
@@ -148,6 +149,48 @@ def a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election(a, b, c):
     assert history(other) == ("copy", False)
 
 
+def snapshot(node):
+    node.freeze()
+    run("cp", "-a", node.dir, f"{node.dir}.copy")
+    node.thaw()
+
+
+def roll_back(node):
+    lose(node)
+    dabbawal("declare-copy", shutil.move(f"{node.dir}.copy", node.dir))
+
+
+def cluster_with_an_older_copy_of_the_primary(processes):
+    """Returns the nodes, with the primary first. They fail over automatically."""
+    cluster = Shards(processes, "--auto-rejoin", etcd=True, lease="10s").cluster("a", nodes=3)
+    cluster.primary.set("before", 1)
+    snapshot(cluster.primary)
+    cluster.primary.set("after", 1)
+    await_copied(cluster.primary, *cluster.followers)
+    return cluster.primary, *cluster.followers
+
+
+def a_copy_of_the_last_primary_does_not_overrule_newer_followers(processes):
+    old, *others = nodes = cluster_with_an_older_copy_of_the_primary(processes)
+    for node in others:
+        node.kill()
+    roll_back(old)
+    assert old.start().status()["role"] == "follower"
+    for node in others:
+        node.start()
+    assert await_settled(nodes).call("MGET", "before", "after") == ["1", "1"]
+
+
+def a_copy_of_the_last_primary_is_elected_by_empty_nodes(processes):
+    old, *others = nodes = cluster_with_an_older_copy_of_the_primary(processes)
+    lose(*others)
+    roll_back(old)
+    for node in nodes:
+        node.start()
+    assert await_settled(nodes).call("MGET", "before", "after") == ["1", None]
+    assert history(old) == ("copy", False)
+
+
 @clock.controlled()
 def an_operator_declares_a_snapshot(node):
     node.start("--mode", "async")
@@ -246,7 +289,7 @@ def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
 
 
 play(a_cluster_that_starts_from_a_copy_knows_it_on_every_node, members_recover_from_the_copy_of_a_follower,
-     a_copy_that_has_caught_up_is_complete,
+     a_copy_that_has_caught_up_is_complete, a_copy_of_the_last_primary_does_not_overrule_newer_followers, a_copy_of_the_last_primary_is_elected_by_empty_nodes,
      a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election, an_operator_declares_a_snapshot,
      a_late_prepare_cannot_contradict_a_lost_abort, a_router_closes_old_connections_when_the_primary_returns_as_a_copy_of_an_earlier_term,
      transactions_finish_once_the_policy_of_a_lost_site_is_removed)
