@@ -51,16 +51,12 @@ static size_t first_later_epoch(const struct epoch_record *epochs, size_t count,
   return i;
 }
 
-static bool is_in_last_term(const struct epoch_record *epochs, size_t count, const struct epoch_record *one) {
-  return epoch_term(one->epoch) == epoch_term(epochs[count - 1].epoch);
-}
-
 const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count,
                                            struct erasure_evidence seen) {
   const size_t i = first_later_epoch(epochs, count, seen);
   if (!i || i >= count || epochs[i].start.lsn >= seen.reached.lsn) return NULL;
   if (seen.reached.epoch && epoch_term(seen.reached.epoch) < epoch_term(epochs[i - 1].epoch)) return NULL;
-  return epochs[i].gap == DW_GAP_COPY || is_in_last_term(epochs, count, &epochs[i]) ? &epochs[i] : NULL;
+  return epochs[i].gap == DW_GAP_COPY || epoch_is_in_last_term(epochs, count, &epochs[i]) ? &epochs[i] : NULL;
 }
 
 /* ---- evidence from followers ----------------------------------------------------------------------- */
@@ -122,7 +118,7 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   char why[340];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
   const struct epoch_record *fork = first_unshared_epoch(epochs, count, follower);
-  if (!start || !is_in_last_term(epochs, count, start)) return;
+  if (!start || !epoch_is_in_last_term(epochs, count, start)) return;
   if (fork && fork < start) start = fork; /* a restart after the histories had diverged has lost nothing */
   if (start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
   if (withhold_check_role(e) || !lacks_erasure(e, &seen)) return;
@@ -177,7 +173,7 @@ static int find_commit_time(void *arg, const struct wal_block *b) {
 }
 
 int erasures_commit_ms(dw_engine *e, dw_lsn lsn, uint64_t *ms) {
-  struct commit_time t = {.lsn = lsn};
+  struct commit_time t = {.lsn = lsn, .wall_ms = lsn ? UINT64_MAX : 0};
   const int rc = lsn ? visit_log(e, lsn - 1, find_commit_time, &t) : DW_OK;
   *ms = t.wall_ms;
   return rc == DW_NOT_FOUND ? DW_OK : rc;

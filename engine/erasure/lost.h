@@ -18,6 +18,11 @@ struct epoch_hashes {
 const struct epoch_record *first_unshared_epoch(const struct epoch_record *epochs, size_t count,
                                                 const struct epoch_hashes *other);
 
+static inline bool epoch_is_in_last_term(const struct epoch_record *epochs, size_t count,
+                                         const struct epoch_record *one) {
+  return epoch_term(one->epoch) == epoch_term(epochs[count - 1].epoch);
+}
+
 /* Another history had an erasure from this time when it reached this position. The epoch is 0 if it is unknown. */
 struct erasure_evidence {
   dw_point reached;
@@ -46,8 +51,8 @@ void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, siz
 
 /* Returns the last epoch that this node had when it was opened. A primary has begun that one itself. */
 uint64_t erasures_opened_epoch(dw_engine *);
-/* Sets *ms to the time of the commit at this LSN since the Unix epoch, or to 0 if the log does not have it. Blocks, and
- * has the errors of reading the log. */
+/* Sets *ms to the time of the commit at this LSN since the Unix epoch, or to UINT64_MAX if the log does not have it.
+ * Blocks, and has the errors of reading the log. */
 int erasures_commit_ms(dw_engine *, dw_lsn, uint64_t *ms);
 
 /* For a primary whose keys are suspended (engine/role/withhold.h). Deletes the keys, apart from what was written to

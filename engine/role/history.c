@@ -35,6 +35,15 @@ dw_history_gap history_gap_before(dw_engine *e, uint64_t *epoch) {
   return (dw_history_gap)found.gap;
 }
 
+struct epoch_record history_last_copy(dw_engine *e) {
+  struct epoch_record found = {0};
+  engine_lock(e);
+  for (size_t i = 0; i < e->epochs.count; i++)
+    if (e->epochs.records[i].gap == DW_GAP_COPY) found = e->epochs.records[i];
+  engine_unlock(e);
+  return found;
+}
+
 uint64_t history_gap_epoch(const dw_engine *e) {
   return e->epochs.gap_epoch;
 }
@@ -74,7 +83,16 @@ int history_open(dw_engine *e) {
   const int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
   free(path);
   if (exists) set_unverified(e);
+  e->history.opened_declared = history_declared(e);
   return rc;
+}
+
+bool history_opened_declared(const dw_engine *e) {
+  return e->history.opened_declared;
+}
+
+unsigned history_declarations(const dw_engine *e) {
+  return e->history.declarations;
 }
 
 bool history_declared(dw_engine *e) {
@@ -142,7 +160,7 @@ int dw_declare_copy(dw_engine *e) {
   engine_lock(e);
   const bool writes = is_primary(e) && !e->tenure.fenced;
   engine_unlock(e);
-  if (rc == DW_OK && writes) rc = engine_begin_after_gap(e);
+  if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK) e->history.declarations++;
   engine_call_end(e, call);
   return rc;
 }

@@ -21,11 +21,15 @@ struct history_state {
   dw_history_gap opening_gap;    /* engine_config.gap */
   atomic_bool unverified;        /* changes with node_mu held */
   atomic_uint_fast64_t since_ns; /* monotonic time at which that was set */
+  bool opened_declared;          /* history_declared was true at open */
+  atomic_uint declarations;
 };
 
 dw_history history_get(dw_engine *);
 /* Returns the last gap before the epoch, and sets *epoch to its first epoch. Both are 0 if none is known. */
 dw_history_gap history_gap_before(dw_engine *, uint64_t *epoch);
+/* Returns the last epoch that has begun on a copy. Its number is 0 if none is known. */
+struct epoch_record history_last_copy(dw_engine *);
 bool history_unverified(dw_engine *);          /* takes no lock */
 uint64_t history_gap_epoch(const dw_engine *); /* as in dw_history; takes no lock */
 /* Also true if this node began the last epoch of its log, but in a directory that has since been replaced. */
@@ -38,6 +42,8 @@ int history_file_write(struct env *, const char *dir);
 int history_open(dw_engine *);
 /* True if the node is unverified because of dw_declare_copy_dir. Reads the file. */
 bool history_declared(dw_engine *);
+bool history_opened_declared(const dw_engine *);  /* the same, as it was at open */
+unsigned history_declarations(const dw_engine *); /* counts the gaps that dw_declare_copy has recorded since open */
 /* Makes the node unverified. If the file cannot be written, that lasts only until the engine closes. */
 int history_suspect(dw_engine *);
 /* Reports that this follower has everything that its primary had committed at that monotonic time. */

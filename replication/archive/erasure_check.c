@@ -20,6 +20,9 @@
 #define APPLYING                                                                                                       \
   "it runs on older data, and lacks an erasure that its archive has. A primary with that archive applies it again; "   \
   "if that takes long, see the primary's log"
+#define DISPUTED                                                                                                       \
+  "it runs on a copy, and lacks an erasure in its archive that may belong to another copy of the cluster. An "         \
+  "operator must decide; see the primary's log"
 #define SEARCHING "it runs on older data, and is still reading the erasures in its archive"
 
 /* ---- acting on the result -------------------------------------------------------------------------- */
@@ -95,6 +98,25 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
   return !c->has_logged_failure;
 }
 
+/* Applying another copy's erasure would delete live keys, and skipping the cluster's own would serve erased ones. */
+static bool awaits_operator(struct erasure_check *c, const struct lost_at_start *lost) {
+  dw_engine *e = c->engine;
+  char id[DW_ERASURE_ID_BYTES];
+  if (!lost->disputed || (!hash128_zero(&c->asked_id) && history_declarations(e) != c->declarations)) return false;
+  withhold_suspend(e, DISPUTED);
+  c->is_disputed = true;
+  if (hash128_eq(&c->asked_id, &lost->disputed_id)) return true;
+  c->asked_id = lost->disputed_id;
+  c->declarations = history_declarations(e);
+  hash128_hex(&c->asked_id, id);
+  engine_log(e, DW_LOG_ERROR,
+             "this cluster lacks %zu archived erasures that another copy of it may have stored, such as %s. If a copy "
+             "for tests has stored that one, give the copy its own --archive, and delete the object erasures/%s. If "
+             "they all belong to this cluster, run 'dabbawal declare-copy HOST:PORT' on this node now to apply them",
+             lost->disputed, id, id);
+  return true;
+}
+
 /* Returns true if nothing is left to do. */
 static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
@@ -102,7 +124,7 @@ static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) 
   const bool has_just_opened = c->checks_opening && epoch_term(c->start.opened_epoch) == epoch_term(current_epoch(e));
   if (has_just_opened && (leave_to_operator(e, lost) || ((applies || lost->beyond_log) && leave_to_successor(e, lost))))
     return true;
-  if (applies && !apply(c, lost)) return false;
+  if (awaits_operator(c, lost) || (applies && !apply(c, lost))) return false;
   log_unapplied(e, lost);
   return true;
 }
@@ -124,6 +146,7 @@ static uint64_t act(struct erasure_check *c) {
   const bool is_primary = engine_is_primary(e);
   uint64_t again_ns = 0;
   c->start.is_copy = is_copy && !is_primary;
+  c->is_disputed = false;
   if (is_primary && !c->start.first_epoch) c->start.first_epoch = current_epoch(e);
   if (withhold_check_role(e)) c->missing.len = 0;
   if (lost_erasures_at_start(e, &c->missing, c->start, &lost)) {
@@ -133,9 +156,11 @@ static uint64_t act(struct erasure_check *c) {
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
-    withhold_suspend(e, APPLYING);
-    again_ns = POLL_NS;
+    c->is_disputed = lost.disputed;
+    withhold_suspend(e, c->is_disputed ? DISPUTED : APPLYING);
+    again_ns = c->is_disputed ? RETRY_NS : POLL_NS;
   }
+  if (!is_primary || !again_ns) c->asked_id = (struct hash128){{0}};
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
   buf_free(&lost.set.bytes);
   if (again_ns) return again_ns;
@@ -176,7 +201,7 @@ static void run(void *arg) {
     pthread_mutex_lock(&c->mu);
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
-    if (c->searched < request && search(c) == DW_OK) c->searched = request;
+    if ((c->searched < request || c->is_disputed) && search(c) == DW_OK) c->searched = request;
     set_phase(c, CHECK_ACTING);
     if (c->searched < request && !c->missing.len && withhold_is_suspended(c->engine)) log_unread_archive(c->engine);
     again_ns = act(c);

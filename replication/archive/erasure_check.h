@@ -2,7 +2,8 @@
  * searches when the node opens as the primary, when the node learns that it is a copy, and at each gap in the history.
  *
  * A node that lacks such an erasure suspends its keys (engine/role/withhold.h). A primary then applies the erasure
- * again, and a follower waits for it. A primary that opens and may not decide that alone withholds its data instead.
+ * again, and a follower waits for it. If another copy of the cluster may have stored the erasure, both wait for an
+ * operator. A primary that opens and does not know that it is a copy withholds its data instead.
  *
  * Any thread may call the functions between erasure_check_init and erasure_check_free. */
 #ifndef DW_ARCHIVE_ERASURE_CHECK_H
@@ -27,6 +28,9 @@ struct erasure_check {
   uint64_t searched;       /* the last request that a search has answered */
   bool checks_opening;     /* it opened as the primary, and has not yet acted on a search */
   bool has_logged_failure; /* the last attempt to apply erasures has failed */
+  bool is_disputed;        /* the node waits for an operator, who may delete a record from the archive */
+  struct hash128 asked_id; /* the erasure about which this primary has last asked the operator, or all zero */
+  unsigned declarations;   /* history_declarations at that time */
   dw_lsn resume_lsn;       /* the suspension ends when this is applied; 0 if that is not known yet */
 
   pthread_mutex_t mu; /* guards the rest */

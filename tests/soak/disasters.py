@@ -40,6 +40,16 @@ def promote(world, region, node, *flags):
     world.until(f"the promotion of {node.name}", once)
 
 
+def settle_dispute(world, region):
+    """LIMITS.md, "Disputed erasures". A new node that was elected cannot tell the age of its data."""
+    def once():
+        primary = region.primary()
+        if "An operator must decide" in str(primary.ask("GET", "mark")):
+            region.cli("declare-copy", primary.address)
+        primary.call("GET", "mark")
+    world.until(f"{region.name} to serve its keys", once)
+
+
 def declare_replacement(world, region):
     """regions.md, "A second cluster with the same name". An older release has no incarnations."""
     incarnation = world.until("the merge status", region.merge_status).get("incarnation")
@@ -118,6 +128,8 @@ def start_from_copy(world, region, rng, erases=False):
             region.start_on_new_data(other, node)
     region.await_data(node)
     promote(world, region, node, *(["--force"] if has_record else []))
+    if erases:
+        settle_dispute(world, region)
     region.roles()
     declare_replacement(world, region)
     accept_reported_loss(region, mark, ended)

@@ -10,6 +10,7 @@
 #include "engine/encryption/key_usage.h"
 #include "engine/erasure/erasure.h"
 #include "engine/maintenance/archive_hooks.h"
+#include "engine/role/history.h"
 #include "engine/shard/shard.h"
 #include "replication/archive/log/object.h"
 #include "replication/archive/log/unreadable.h"
@@ -24,8 +25,8 @@
 #define PAGE_HEADER_BYTES 17u
 #define PAGE_ERASURES 20000u /* at most 21 MB */
 
-_Static_assert(152 + 9 * ERASURE_MAX_CLUSTERS + 10 + ERASURE_SCOPE_BYTES + 8 <= ERASURE_RECORD_MAX_BYTES,
-               "the epoch fits behind a record");
+_Static_assert(152 + 9 * ERASURE_MAX_CLUSTERS + 10 + ERASURE_SCOPE_BYTES + 8 + 4 <= ERASURE_RECORD_MAX_BYTES,
+               "the epoch and the copy's hash fit behind a record");
 
 struct erasure_object {
   size_t n;
@@ -38,19 +39,25 @@ static struct archive_name record_name(const struct hash128 *cluster, const stru
   return archive_name(cluster, rest);
 }
 
+struct own_history {
+  struct archived_history archived;
+  struct epoch_record last_copy;
+};
+
 /* Call it after the records were read, so that the history is not older than they are. */
-static struct archived_history current_history(dw_engine *e) {
+static struct own_history current_history(dw_engine *e) {
   struct engine_positions now;
   struct epoch_record last[EPOCH_HASHES_MAX];
   engine_positions(e, &now);
   struct archived_history h = {.epoch = now.applied.epoch};
   h.epochs.count = engine_last_epochs(e, last, EPOCH_HASHES_MAX);
   for (size_t i = 0; i < h.epochs.count; i++) h.epochs.at[i] = epoch_record_hash(&last[i]);
-  return h;
+  return (struct own_history){h, history_last_copy(e)};
 }
 
-static int encode_object(dw_engine *e, const struct erasure *r, const struct archived_history *h,
+static int encode_object(dw_engine *e, const struct erasure *r, const struct own_history *own,
                          struct erasure_object *o) {
+  const struct archived_history *h = &own->archived;
   const struct key_ring *ring = encryption_ring(e);
   const uint64_t key_id = key_ring_current(ring);
   uint8_t plain[ERASURE_RECORD_MAX_BYTES];
@@ -59,7 +66,11 @@ static int encode_object(dw_engine *e, const struct erasure *r, const struct arc
   archived.kept_keys = 0; /* an older release would read it as the epoch */
   size_t n = erasure_encode(&archived, plain) + 8;
   put_u64(plain + n - 8, h->epoch);
-  for (size_t i = 0; i < h->epochs.count && n + 8 <= sizeof plain; i++, n += 8) put_u64(plain + n, h->epochs.at[i]);
+  for (size_t i = 0; i < h->epochs.count && n + 8 + 4 <= sizeof plain; i++, n += 8) put_u64(plain + n, h->epochs.at[i]);
+  if (own->last_copy.epoch && own->last_copy.start.lsn < r->recorded_lsn) {
+    put_u32(plain + n, archived_copy_hash(&own->last_copy));
+    n += 4;
+  }
   put_u64(o->bytes, key_id);
   o->n = 8 + n + (key_id ? GCM_NONCE_BYTES + GCM_TAG_BYTES : 8);
   if (!key_id) {
@@ -148,7 +159,7 @@ static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *clu
   else
     name = r->id;
   if (rc != DW_NOT_FOUND) return rc;
-  const struct archived_history history = current_history(e);
+  const struct own_history history = current_history(e);
   rc = encode_object(e, r, &history, &object);
   if (rc == DW_OK) rc = archive_keys_update(bucket, cluster, encryption_ring(e), keys);
   return rc ? rc : put_object(bucket, record_name(cluster, &name), object.bytes, object.n);
@@ -231,7 +242,7 @@ static int by_cursor(const void *a, const void *b) {
   return (cursor_of(a) > cursor_of(b)) - (cursor_of(a) < cursor_of(b));
 }
 
-static int export_record(dw_engine *e, const struct erasure *r, const struct archived_history *h, struct buf *out) {
+static int export_record(dw_engine *e, const struct erasure *r, const struct own_history *h, struct buf *out) {
   struct erasure_object object;
   int rc = encode_object(e, r, h, &object);
   if (rc == DW_OK) rc = append_with_length(out, (struct slice){r->id.b, sizeof r->id.b});
@@ -247,7 +258,7 @@ int archive_erasures_export(dw_engine *e, uint64_t cursor, struct buf *page) {
   size_t i = 0;
   int rc = erasures_changed(e, NULL, &lsn, &all);
   if (rc == DW_OK) rc = add_inherited(e, &all);
-  const struct archived_history history = current_history(e);
+  const struct own_history history = current_history(e);
   const size_t count = erasure_set_count(&all);
   if (count) qsort(all.bytes.data, count, sizeof(struct erasure), by_cursor);
   while (i < count && cursor_of(erasure_set_at(&all, i)) < cursor) i++;
@@ -305,6 +316,7 @@ static int decode_content(const uint8_t *content, size_t n, struct erasure *r, s
   *h = (struct archived_history){.epoch = n >= at + 8 ? get_u64(content + at) : 0};
   for (size_t i = at + 8; i + 8 <= n && h->epochs.count < EPOCH_HASHES_MAX; i += 8)
     h->epochs.at[h->epochs.count++] = get_u64(content + i);
+  if (n >= at + 8 && (n - at) % 8 == 4) h->copy_hash = get_u32(content + n - 4);
   return rc;
 }
 

@@ -3,9 +3,9 @@
  *   CLUSTER/erasures/ID -> key_id:u64 content checksum:u64           if key_id is 0
  *                          key_id:u64 nonce encrypted_content tag    otherwise
  *
- * The content is the record, followed by a struct archived_history: epoch:u64 hash:u64*. Older releases omit and ignore
- * all or part of that. The objects are outside the log, so that a restore to an earlier time finds them. They are never
- * overwritten or pruned. */
+ * The content is the record, followed by a struct archived_history: epoch:u64 hash:u64* [copy_hash:u32]. Older releases
+ * omit and ignore all or part of that. The objects are outside the log, so that a restore to an earlier time finds
+ * them. They are never overwritten or pruned. */
 #ifndef DW_ARCHIVE_LOG_ARCHIVE_ERASURES_H
 #define DW_ARCHIVE_LOG_ARCHIVE_ERASURES_H
 
@@ -17,7 +17,13 @@
 struct archived_history {
   uint64_t epoch; /* that of the node which has stored the record; 0 if it is unknown */
   struct epoch_hashes epochs;
+  uint32_t
+      copy_hash; /* archived_copy_hash of its last epoch that has begun on a copy; 0 if none precedes the erasure */
 };
+
+static inline uint32_t archived_copy_hash(const struct epoch_record *epoch) {
+  return (uint32_t)epoch_record_hash(epoch) | 1u;
+}
 
 /* What archive_erasures_update has done. Zero-initialize it. */
 struct archived_erasures {

@@ -8,6 +8,7 @@
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/lost.h"
+#include "engine/role/history.h"
 #include "replication/archive/log/archive_keys.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
@@ -112,7 +113,7 @@ struct history {
   struct node_start node;
   struct erasure_set own;
   struct epoch_record *epochs;
-  uint64_t *preceding_ms; /* for each copy's epoch, the time of the last commit before it, or 0 */
+  uint64_t *preceding_ms; /* for each copy's epoch, the time of the last commit before it; UINT64_MAX if unknown */
   size_t count;
   dw_lsn oldest_lsn; /* the log has the commits after it */
 };
@@ -139,9 +140,10 @@ static int load_history(dw_engine *e, struct history *h) {
   if (!h->count) return dw_fail(DW_STALE, "this node has no data yet");
   if (h->node.is_copy) assume_promotion(e, h, positions.applied);
   int rc = DW_OK;
-  /* Opening a copy as the primary is an operator's decision, which no commit calls into question. */
+  /* Opening a declared copy as the primary is an operator's decision, which no commit calls into question. */
+  const uint64_t declared_epoch = history_opened_declared(e) ? h->node.opened_epoch : 0;
   for (size_t i = 0; rc == DW_OK && i < h->count; i++)
-    if (h->epochs[i].gap == DW_GAP_COPY && h->epochs[i].epoch != h->node.opened_epoch)
+    if (h->epochs[i].gap == DW_GAP_COPY && h->epochs[i].epoch != declared_epoch)
       rc = erasures_commit_ms(e, h->epochs[i].start.lsn, &h->preceding_ms[i]);
   return rc ? rc : load_own(e, DW_EVENTUAL, &h->own); /* erasure_lost_by excludes what is merely not applied yet */
 }
@@ -152,11 +154,19 @@ static bool is_covered(const struct erasure_set *own, const struct erasure *r) {
   return erasure_set_find(own, &r->id) != NULL;
 }
 
-/* Data with a commit from after the erasure is no older copy. It has run beside the history that has the erasure. */
-static bool ran_as_copy(const struct history *h, const struct epoch_record *since, const struct erasure *r) {
+/* Returns true if an epoch from `since` on has begun on a copy whose last commit is from `commit_ms` or earlier. */
+static bool ran_as_copy(const struct history *h, const struct epoch_record *since, uint64_t commit_ms) {
   for (; since < h->epochs + h->count; since++)
-    if (since->gap == DW_GAP_COPY && h->preceding_ms[since - h->epochs] <= r->recorded_ms) return true;
+    if (since->gap == DW_GAP_COPY && h->preceding_ms[since - h->epochs] <= commit_ms) return true;
   return false;
+}
+
+/* The other history began on a copy of its own. That is an earlier recovery or a copy for tests, and both look alike.
+ */
+static bool began_on_another_copy(const struct history *h, const struct archived_history *theirs) {
+  for (size_t i = 0; i < h->count; i++)
+    if (h->epochs[i].gap == DW_GAP_COPY && archived_copy_hash(&h->epochs[i]) == theirs->copy_hash) return false;
+  return theirs->copy_hash != 0;
 }
 
 /* A follower's copy that is opened as the primary counts as promoted, but is a start too. */
@@ -197,8 +207,9 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   if (!by_time && (r->remote || !seen.later_epoch)) return DW_OK;
   if (!start) start = by_time;
   if (!start || is_failover(start) || is_covered(&h->own, r)) return DW_OK;
-  const bool by_copy = ran_as_copy(h, by_time ? by_time : start + 1, r);
-  if (!by_copy && epoch_term(start->epoch) != epoch_term(h->epochs[h->count - 1].epoch)) return DW_OK;
+  const struct epoch_record *since = by_time ? by_time : start + 1;
+  const bool by_copy = ran_as_copy(h, since, UINT64_MAX);
+  if (!by_copy && !epoch_is_in_last_term(h->epochs, h->count, start)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
   lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
   if (!r->remote && !by_copy) {
@@ -212,6 +223,11 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   }
   if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
   lost->by_copy |= by_copy;
+  /* Data with a commit from after the erasure may have run beside the history that has the erasure. */
+  if (!r->remote && (!ran_as_copy(h, since, r->recorded_ms) || began_on_another_copy(h, theirs))) {
+    lost->disputed++;
+    lost->disputed_id = r->id;
+  }
   return erasure_set_add(&lost->set, r);
 }
 

@@ -41,6 +41,10 @@ struct lost_at_start {
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
    * started from a copy; or "". It is not in `set`. */
   char doubtful[DW_ERASURE_ID_BYTES];
+  /* The number of those in `set` that may belong to another copy although this node knows that it is one, and the id of
+   * the last. Only an operator can tell. */
+  size_t disputed;
+  struct hash128 disputed_id;
 };
 /* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a
  * start. Reads the store and the log, and has their errors. */

@@ -12,6 +12,8 @@ import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from disks import can_mount, small_disk, use_own_mounts
+from disks import fill as fill_disk
 from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
 from nodes import HOST, Refused, await_settled, dabbawal, faked_clock, patiently, tool
 from processes import await_, eventually
@@ -25,9 +27,9 @@ HELD = token()  # the id of a prepared transaction, if the scene has one
 SUSPENDED = "STALE", "serves no keys for now"
 
 
-def start_all(nodes, *flags):
+def start_all(nodes):
     for node in nodes:
-        node.start(*flags, wait=False)
+        node.start(wait=False)
     return [node.await_ready() for node in nodes]
 
 
@@ -79,9 +81,9 @@ def older_follower(primary, follower, *commands):
     return follower
 
 
-def cluster_with_an_erasure(processes, *flags):
+def cluster_with_an_erasure(processes):
     """Its nodes are stopped, and have declared copies from before the erasure."""
-    cluster = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, *flags, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
+    cluster = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
     cluster.call("MSET", "customer", SECRET, "other", "stays")
     for node in cluster.nodes:
         node.await_archived(cluster.primary.status()["commit_lsn"])
@@ -263,23 +265,113 @@ def an_erasure_from_before_the_log_does_not_hold_up_later_ones(node):
     node.await_log("an earlier start has lost 1 erasures")
 
 
-def the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy(primary, follower, clone):
+def erase_in_clone(primary, clone, is_detected):
+    """Returns the id. The clone shares the archive of the primary, which is left running."""
     flags = archive_flags(primary)
     primary.start(*flags).set("customer", SECRET)
-    shutil.copytree(primary.stop().dir, clone.dir)
-    primary.start()
+    primary.freeze()
+    shutil.copytree(primary.dir, clone.dir)
+    primary.thaw()
+    if not is_detected:
+        pathlib.Path(clone.dir, "PLACE").unlink()
     fill(clone.start(*flags))
     erasure = erase(clone, "customer")
     clone.stop()
-    follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.set("after the erasure", 1))
+    return erasure
+
+
+def delete_disputed(erasure, primary, *followers):
+    """The nodes must wait for that, and then still have the key."""
+    primary.await_log(f"delete the object erasures/{erasure}")
+    for node in (primary, *followers):
+        node.await_finding("keys-suspended")
+        says(node.ask("GET", "customer"), *SUSPENDED, "An operator must decide")
+    next(pathlib.Path("archive").glob(f"*/erasures/{erasure}")).unlink()
+    for node in (primary, *followers):
+        eventually("the key", lambda node=node: node.ask("GET", "customer"), lambda reply: reply == SECRET)
+    assert erasure not in str(erasures(primary))
+
+
+def promote_copy(primary, follower):
     primary.kill()
     dabbawal("declare-copy", follower.stop().dir)
     promote(follower.start())
-    follower.await_log(f"the archive has the erasure {erasure}", "does not apply")
-    assert follower.call("GET", "customer") == SECRET and not erasures(follower)
-    says(follower.restart(*flags).ask("GET", "customer"), "STALE", f"delete the object erasures/{erasure}")
-    next(pathlib.Path("archive").glob(f"*/erasures/{erasure}")).unlink()
-    assert follower.restart().call("GET", "customer") == SECRET
+
+
+def the_erasure_of_a_known_clone_is_disputed(primary, follower, clone):
+    """The primary has committed nothing since that erasure, so only the record can tell."""
+    erasure = erase_in_clone(primary, clone, is_detected=True)
+    dabbawal("declare-copy", primary.kill().dir)
+    says(primary.start().ask("GET", "customer"), *SUSPENDED)
+    delete_disputed(erasure, primary.restart(), follower.start("--primary", primary.listen, *archive_flags(primary)))
+
+
+def an_erasure_that_is_older_than_the_data_is_disputed(primary, follower, clone):
+    erasure = erase_in_clone(primary, clone, is_detected=False)
+    follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    follower.await_lsn("applied_lsn", primary.set("after the erasure", 1))
+    promote_copy(primary, follower)
+    delete_disputed(erasure, follower)
+
+
+def an_erasure_is_disputed_if_the_age_of_the_data_is_unknown(primary, follower, clone):
+    """The follower's log begins after the last commit."""
+    erasure = erase_in_clone(primary, clone, is_detected=False)
+    erase(primary, "trims the log")
+    await_complete(primary)
+    follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    assert follower.status()["bootstraps"] == 1
+    promote_copy(primary, follower)
+    delete_disputed(erasure, follower)
+
+
+def a_moved_primary_disputes_the_erasure_of_a_clone(primary, clone):
+    erasure = erase_in_clone(primary, clone, is_detected=False)
+    primary.set("after the erasure", 1)
+    shutil.copytree(primary.stop().dir, "copy")
+    shutil.rmtree(primary.dir)
+    shutil.move("copy", primary.dir)
+    delete_disputed(erasure, primary.start())
+
+
+def an_operator_applies_the_erasure_of_an_earlier_recovery(primary, follower):
+    flags = archive_flags(primary)
+    primary.start(*flags).await_archived(primary.set("customer", SECRET))
+    copy_all([primary])
+    roll_back([primary])
+    fill(primary.start())
+    erase(primary, "customer")
+    roll_back([primary])
+    primary.start().await_log("run 'dabbawal declare-copy HOST:PORT' on this node now")
+    follower.start("--primary", primary.listen, *flags).await_finding("keys-suspended")
+    dabbawal("declare-copy", follower.address)  # only the primary takes the decision
+    says(primary.restart().ask("GET", "customer"), *SUSPENDED)
+    dabbawal("declare-copy", primary.address)
+    for node in (primary, follower):
+        await_erased(node)
+
+
+def a_full_disk_does_not_bring_erased_keys_back(primary, follower):
+    if not can_mount():
+        return
+    older_follower(primary, follower, ("MSET", *(word for i in range(5000) for word in (f"customer:{i}", SECRET))))
+    with small_disk("disk"):
+        follower.dir = shutil.copytree(follower.dir, pathlib.Path("disk/node").absolute())
+        with archive_away():
+            promote(follower.start())
+            filler = fill_disk("disk")
+            eventually("a full disk", lambda: follower.ask("SET", "large", token() * 100000), lambda reply: "NOSPACE" in str(reply) or "OOM" in str(reply))
+        follower.await_log("serves no keys for now")
+        assert follower.ask("GET", "customer") != SECRET
+        follower.kill().start()
+        assert follower.ask("GET", "customer") != SECRET
+        filler.unlink()
+        await_erased(follower)
+        assert set(follower.call("KEYS", "*")) <= {"other", "large"}
+        dabbawal("forget", follower.resp, 1)
+        await_complete(follower)
+        assert not MARKERS.find(follower.dir)
+        follower.stop()
 
 
 def a_data_key_that_is_newer_than_the_copy_comes_from_the_archive(node):
@@ -320,9 +412,12 @@ def an_elected_copy_of_a_shard_can_be_confirmed(processes):
     assert a.call("MGET", LOW, f"{LOW}other") == [None, "stays"]
 
 
+use_own_mounts()
 play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_erased_keys, a_failover_does_not_hide_the_gap_of_a_copy,
      a_vote_of_a_copy_makes_the_candidate_search_first, suspended_keys_cannot_be_read_or_changed,
-     a_late_erasure_loses_no_acknowledged_write, the_erasure_of_a_clone_deletes_nothing_in_a_promoted_copy,
+     a_late_erasure_loses_no_acknowledged_write, the_erasure_of_a_known_clone_is_disputed, an_erasure_that_is_older_than_the_data_is_disputed,
+     an_erasure_is_disputed_if_the_age_of_the_data_is_unknown, a_moved_primary_disputes_the_erasure_of_a_clone,
+     an_operator_applies_the_erasure_of_an_earlier_recovery, a_full_disk_does_not_bring_erased_keys_back,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
      a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)

@@ -141,8 +141,7 @@ static const struct problem {
     /* @problem keys-suspended (fails no check): It has [started from older
      *   data](docs/operations/security/erasure.md#a-start-from-older-data). */
     {"keys-suspended", FINDING_CRITICAL, "serves no keys until an erasure that its data lacks is applied again",
-     "Make sure that the cluster has a primary with the same --archive, and check that node's log. Reads and writes "
-     "resume automatically"},
+     "Make sure that the cluster has a primary with the same --archive, and do what that node's log says"},
 };
 
 static const struct problem *problem_called(const char *name) {
