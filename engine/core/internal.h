@@ -143,6 +143,7 @@ struct tenure {
   atomic_uint_fast64_t withheld_lsn;    /* withhold.h; 0 unless the data is withheld or suspended. Read without mu */
   char withheld_why[400];               /* constant while it is withheld */
   _Atomic(const char *) suspended_why;
+  atomic_bool refuses_checkpoints;
   /* The last disk check of lease_touch_disk. Only the maintenance job uses these. */
   uint64_t touched_ns;
   dw_lsn touched_lsn;

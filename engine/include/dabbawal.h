@@ -251,7 +251,7 @@ typedef struct {
    * nodes there are. Every node names the same cluster. Acknowledgements of followers that are not among them count for no
    * write (dw_uncounted_followers). NULL: dw_promote has nobody to ask, and everybody's acknowledgements count. */
   const char *peers;
-  int stay_follower; /* DW_FOLLOWER is meant for an old directory too, whatever its history: a lease has decided. Needs `peers` */
+  int stay_follower; /* DW_FOLLOWER is meant for an old directory too, whatever its history: a lease has decided. A known copy always follows. Needs `peers` */
   const char *client_address; /* "host:port" that this node's clients use (a daemon's RESP port), told to the other nodes, so that
                                  each can name the primary; NULL: unknown */
   /* What to do when this node has applied what its primary lacks (an old primary that comes back). 0: keep serving the

@@ -13,6 +13,7 @@
 #include "engine/core/store_ref.h"
 #include "engine/encryption/encryption.h"
 #include "engine/lifecycle/identity.h"
+#include "engine/role/withhold.h"
 #include "wal/base/status.h"
 
 static int checkpoint_path(dw_engine *e, const char *name, char *path, size_t cap) {
@@ -27,7 +28,7 @@ int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_check
   struct env *env = engine_env(e);
   const struct store_ops *ops = engine_store_ops(e);
   int rc = checkpoint_path(e, name, out->path, sizeof out->path);
-  if (rc) return rc;
+  if (rc || (rc = withhold_check_checkpoint(e))) return rc;
   char *parent = path_join(engine_dir(e), "checkpoints");
   if (!parent) return DW_NO_MEMORY;
   rc = env->ops->mkdir(env, parent);

@@ -91,8 +91,8 @@ bool history_opened_declared(const dw_engine *e) {
   return e->history.opened_declared;
 }
 
-unsigned history_declarations(const dw_engine *e) {
-  return e->history.declarations;
+uint64_t history_declared_epoch(const dw_engine *e) {
+  return e->history.declared_epoch;
 }
 
 bool history_declared(dw_engine *e) {
@@ -160,7 +160,8 @@ int dw_declare_copy(dw_engine *e) {
   engine_lock(e);
   const bool writes = is_primary(e) && !e->tenure.fenced;
   engine_unlock(e);
-  if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK) e->history.declarations++;
+  if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK)
+    e->history.declared_epoch = history_gap_epoch(e);
   engine_call_end(e, call);
   return rc;
 }

@@ -22,7 +22,7 @@ struct history_state {
   atomic_bool unverified;        /* changes with node_mu held */
   atomic_uint_fast64_t since_ns; /* monotonic time at which that was set */
   bool opened_declared;          /* history_declared was true at open */
-  atomic_uint declarations;
+  atomic_uint_fast64_t declared_epoch;
 };
 
 dw_history history_get(dw_engine *);
@@ -42,8 +42,9 @@ int history_file_write(struct env *, const char *dir);
 int history_open(dw_engine *);
 /* True if the node is unverified because of dw_declare_copy_dir. Reads the file. */
 bool history_declared(dw_engine *);
-bool history_opened_declared(const dw_engine *);  /* the same, as it was at open */
-unsigned history_declarations(const dw_engine *); /* counts the gaps that dw_declare_copy has recorded since open */
+bool history_opened_declared(const dw_engine *); /* the same, as it was at open */
+/* Returns the last epoch that dw_declare_copy has begun since open, or 0. */
+uint64_t history_declared_epoch(const dw_engine *);
 /* Makes the node unverified. If the file cannot be written, that lasts only until the engine closes. */
 int history_suspect(dw_engine *);
 /* Reports that this follower has everything that its primary had committed at that monotonic time. */

@@ -91,6 +91,15 @@ void withhold_resume(dw_engine *e) {
   if (atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &suspended, 0))
     engine_log(e, DW_LOG_INFO, "this node serves its keys again");
   key_restriction_set(e, RESTRICTION_SUSPENDED | RESTRICTION_SUSPENDED_COMMITS, false);
+  withhold_refuse_checkpoints(e, false);
+}
+
+void withhold_refuse_checkpoints(dw_engine *e, bool refuses) {
+  e->tenure.refuses_checkpoints = refuses;
+}
+
+int withhold_check_checkpoint(const dw_engine *e) {
+  return e->tenure.refuses_checkpoints ? withhold_check(e) : DW_OK;
 }
 
 bool withhold_is_suspended(const dw_engine *e) {

@@ -24,6 +24,10 @@ int withhold_forget(struct env *, const char *dir); /* deletes it durably, if it
 void withhold_suspend(dw_engine *, const char *why);
 void withhold_resume(dw_engine *);
 bool withhold_is_suspended(const dw_engine *);
+/* A node that begins with a checkpoint lacks the log that it would need to suspend or repair its keys. A suspended node
+ * can therefore refuse to create checkpoints, with DW_STALE, until it resumes. */
+void withhold_refuse_checkpoints(dw_engine *, bool refuses);
+int withhold_check_checkpoint(const dw_engine *);
 
 /* Returns DW_STALE while the data is withheld or suspended. Takes no lock, so the engine's mutex may be held. */
 int withhold_check(const dw_engine *);

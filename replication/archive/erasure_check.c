@@ -82,6 +82,7 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
   uint64_t kept = 0;
   const size_t count = erasure_set_count(&lost->set);
   withhold_suspend(e, APPLYING);
+  withhold_refuse_checkpoints(e, !c->has_logged_failure); /* the commit may need a new follower */
   const int rc = erasures_apply_lost(e, &lost->set, &lost->start, &kept);
   const struct dw_message why = dw_error_keep();
   if (rc == DW_OK) {
@@ -95,25 +96,42 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
     engine_log(e, DW_LOG_ERROR, "cannot apply the archive's erasures again; will retry: %s", why.text);
   }
   c->has_logged_failure = rc != DW_OK && rc != DW_NOT_FOUND;
+  withhold_refuse_checkpoints(e, false);
   return !c->has_logged_failure;
 }
 
-/* Applying another copy's erasure would delete live keys, and skipping the cluster's own would serve erased ones. */
+/* Logs the erasures that the operator has not seen yet. Returns true if there are any. */
+static bool ask_operator(struct erasure_check *c, const struct erasure_set *set) {
+  struct erasure_set all = {0};
+  bool has_new = false;
+  for (size_t i = 0; i < erasure_set_count(set); i++) {
+    const struct erasure *r = erasure_set_at(set, i);
+    char id[DW_ERASURE_ID_BYTES];
+    if (erasure_set_add(&all, r) == DW_OK && erasure_set_find(&c->asked, &r->id)) continue;
+    has_new = true;
+    hash128_hex(&r->id, id);
+    engine_log(c->engine, DW_LOG_ERROR,
+               "this node lacks an archived erasure that another copy of the cluster may have stored. If a copy for "
+               "tests has stored it, give that copy its own --archive, and delete the object erasures/%s. To apply all "
+               "such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the running primary",
+               id);
+  }
+  buf_free(&c->asked.bytes);
+  erasure_set_sort_by_id(&all);
+  c->asked = all;
+  if (has_new) c->asked_epoch = current_epoch(c->engine);
+  return has_new;
+}
+
+/* Applying another copy's erasure would delete live keys, and skipping the cluster's own would serve erased ones. A
+ * declaration confirms only the erasures that were named before it, and that a search has still found after it. */
 static bool awaits_operator(struct erasure_check *c, const struct lost_at_start *lost) {
   dw_engine *e = c->engine;
-  char id[DW_ERASURE_ID_BYTES];
-  if (!lost->disputed || (!hash128_zero(&c->asked_id) && history_declarations(e) != c->declarations)) return false;
+  if (!erasure_set_count(&lost->set) || (!lost->is_disputed && !erasure_set_count(&c->asked))) return false;
+  const bool has_new = ask_operator(c, &lost->set);
+  if (!has_new && engine_is_primary(e) && c->declared_epoch > c->asked_epoch) return false;
   withhold_suspend(e, DISPUTED);
-  c->is_disputed = true;
-  if (hash128_eq(&c->asked_id, &lost->disputed_id)) return true;
-  c->asked_id = lost->disputed_id;
-  c->declarations = history_declarations(e);
-  hash128_hex(&c->asked_id, id);
-  engine_log(e, DW_LOG_ERROR,
-             "this cluster lacks %zu archived erasures that another copy of it may have stored, such as %s. If a copy "
-             "for tests has stored that one, give the copy its own --archive, and delete the object erasures/%s. If "
-             "they all belong to this cluster, run 'dabbawal declare-copy HOST:PORT' on this node now to apply them",
-             lost->disputed, id, id);
+  withhold_refuse_checkpoints(e, !c->start.is_copy); /* a copy may need other nodes for its election */
   return true;
 }
 
@@ -146,7 +164,6 @@ static uint64_t act(struct erasure_check *c) {
   const bool is_primary = engine_is_primary(e);
   uint64_t again_ns = 0;
   c->start.is_copy = is_copy && !is_primary;
-  c->is_disputed = false;
   if (is_primary && !c->start.first_epoch) c->start.first_epoch = current_epoch(e);
   if (withhold_check_role(e)) c->missing.len = 0;
   if (lost_erasures_at_start(e, &c->missing, c->start, &lost)) {
@@ -156,15 +173,14 @@ static uint64_t act(struct erasure_check *c) {
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
-    c->is_disputed = lost.disputed;
-    withhold_suspend(e, c->is_disputed ? DISPUTED : APPLYING);
-    again_ns = c->is_disputed ? RETRY_NS : POLL_NS;
+    if (!awaits_operator(c, &lost)) withhold_suspend(e, APPLYING);
+    again_ns = RETRY_NS;
   }
-  if (!is_primary || !again_ns) c->asked_id = (struct hash128){{0}};
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
   buf_free(&lost.set.bytes);
   if (again_ns) return again_ns;
   if (c->searched) c->checks_opening = false;
+  buf_free(&c->asked.bytes);
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
   withhold_resume(e);
   return 0;
@@ -183,6 +199,7 @@ static void set_phase(struct erasure_check *c, enum erasure_check_phase phase) {
 /* A failure keeps what the last search has found. */
 static int search(struct erasure_check *c) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
+  const uint64_t declared_epoch = history_declared_epoch(c->engine);
   struct buf found = {0};
   set_phase(c, CHECK_ASKING);
   int rc = archive_erasures_find(c->bucket, &cluster, &(struct hash128){{0}});
@@ -190,8 +207,10 @@ static int search(struct erasure_check *c) {
   set_phase(c, CHECK_READING);
   rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found);
   buf_free(rc ? &found : &c->missing);
-  if (rc == DW_OK) c->missing = found;
-  return rc;
+  if (rc) return rc;
+  c->missing = found;
+  c->declared_epoch = declared_epoch;
+  return DW_OK;
 }
 
 static void run(void *arg) {
@@ -201,7 +220,8 @@ static void run(void *arg) {
     pthread_mutex_lock(&c->mu);
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
-    if ((c->searched < request || c->is_disputed) && search(c) == DW_OK) c->searched = request;
+    const bool is_disputed = erasure_set_count(&c->asked); /* the operator may delete a record */
+    if ((c->searched < request || is_disputed) && search(c) == DW_OK) c->searched = request;
     set_phase(c, CHECK_ACTING);
     if (c->searched < request && !c->missing.len && withhold_is_suspended(c->engine)) log_unread_archive(c->engine);
     again_ns = act(c);
@@ -305,6 +325,7 @@ void erasure_check_free(struct erasure_check *c) {
   service_destroy(&c->thread);
   bucket_close(c->bucket);
   buf_free(&c->missing);
+  buf_free(&c->asked.bytes);
   pthread_cond_destroy(&c->changed);
   pthread_mutex_destroy(&c->mu);
 }

@@ -24,14 +24,14 @@ struct erasure_check {
 
   /* Only the thread uses these. */
   struct node_start start;
-  struct buf missing;      /* what the last search has found, until nothing is left to do */
-  uint64_t searched;       /* the last request that a search has answered */
-  bool checks_opening;     /* it opened as the primary, and has not yet acted on a search */
-  bool has_logged_failure; /* the last attempt to apply erasures has failed */
-  bool is_disputed;        /* the node waits for an operator, who may delete a record from the archive */
-  struct hash128 asked_id; /* the erasure about which this primary has last asked the operator, or all zero */
-  unsigned declarations;   /* history_declarations at that time */
-  dw_lsn resume_lsn;       /* the suspension ends when this is applied; 0 if that is not known yet */
+  struct buf missing;       /* what the last search has found, until nothing is left to do */
+  uint64_t searched;        /* the last request that a search has answered */
+  bool checks_opening;      /* it opened as the primary, and has not yet acted on a search */
+  bool has_logged_failure;  /* the last attempt to apply erasures has failed */
+  dw_lsn resume_lsn;        /* the suspension ends when this is applied; 0 if that is not known yet */
+  struct erasure_set asked; /* those that the log has named to the operator, while a dispute is open; sorted by id */
+  uint64_t asked_epoch;     /* the node's epoch when it last named one */
+  uint64_t declared_epoch;  /* history_declared_epoch before the last search that has succeeded */
 
   pthread_mutex_t mu; /* guards the rest */
   pthread_cond_t changed;

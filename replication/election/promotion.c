@@ -146,8 +146,9 @@ static struct tally tally(const struct promotion *p, int verdict) {
   for (unsigned s = 0; s < sets && t.have >= t.need; s++) {
     uint8_t by_region[REGION_IDS] = {0};
     t.set = promotion_voters(&p->cfg, s, p->in_sync);
-    by_region[t.set.self_region] = t.set.self;
-    t.have = count(p, s, verdict, by_region) + (t.set.self || p->cfg.force);
+    const bool self_counts = verdict != VERIFIED || !p->self.is_copy;
+    by_region[t.set.self_region] = t.set.self && self_counts;
+    t.have = count(p, s, verdict, by_region) + ((t.set.self || p->cfg.force) && self_counts);
     t.need = p->cfg.force ? 1 : voters_promises(&t.set);
     if (t.have < t.need && voters_outnumber_by_region(&t.set, by_region)) t.need = t.have;
     if (t.have < t.need && all_others_are_empty(p, t.set.voters - t.have)) t.need = t.have;
@@ -159,7 +160,7 @@ static struct tally tally(const struct promotion *p, int verdict) {
  * that as well as its promise does, so the result does not depend on whose promise came first. */
 bool promotion_relies_on_unverified(const struct promotion *p) {
   const struct tally t = tally(p, VERIFIED);
-  bool any = false;
+  bool any = p->self.is_copy;
   for (size_t i = 0; i < p->cfg.peers; i++) any |= p->peer[i].last.formats.features & NODE_MAY_LACK_WRITES;
   return any && t.have < t.need;
 }
@@ -523,6 +524,21 @@ static uint64_t asking_end_ns(const struct promotion *p) {
   return t.have >= t.need && early < end ? early : end;
 }
 
+/* A voter that has not answered may be the only one left with a write that a copy has forgotten. Only an operator may
+ * give that write up, so this applies to automatic failover alone. */
+static bool must_hear_all_voters(struct promotion *p) {
+  char missing[300];
+  bool has_heard_all = true;
+  for (size_t i = 0; i < p->cfg.peers; i++) has_heard_all &= p->peer[i].known || p->peer[i].empty || is_learner(p, i);
+  if (!p->cfg.min_term || p->cfg.handover || p->cfg.force || has_heard_all || !promotion_relies_on_unverified(p))
+    return false;
+  describe_missing(p, missing, sizeof missing);
+  fail(p, DW_NOT_ENOUGH_FOLLOWERS,
+       "a voter runs on a copy, so all voters must answer. Start them, or accept lost writes with 'dabbawal promote'%s",
+       missing);
+  return true;
+}
+
 static void asked_around(struct promotion *p) {
   char missing[300];
   if (!settled(p) && p->now_ns < asking_end_ns(p)) return;
@@ -539,6 +555,7 @@ static void asked_around(struct promotion *p) {
          t.set.all ? "; all must vote, because the coordinator does not record any region as in sync" : "", missing);
     return;
   }
+  if (must_hear_all_voters(p)) return;
   if (!p->cfg.handover && depends_on_primary(p)) {
     p->tries_handover = p->cfg.handover = true;
     p->was_forced = p->cfg.force;

@@ -64,6 +64,7 @@ struct promotion_self {
   uint64_t staleness_ms; /* UINT64_MAX: unknown */
   uint64_t promised_epoch;
   bool encrypted; /* its log has a key record */
+  bool is_copy;   /* it may have forgotten what it has acknowledged (history_may_lack_writes) */
   bool lacks;     /* it has installed a checkpoint that is older than its log was */
 };
 

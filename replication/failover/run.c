@@ -191,8 +191,10 @@ static void open_as(struct failover_run *r, dw_role role, const char *primary) {
 
 static void *promote_main(void *arg) {
   struct failover_run *r = arg;
-  dw_promote_options o = {
-      .timeout_ms = r->promote_timeout_ms, .max_lag_ms = r->opt.max_lag_ms, .min_term = r->promote_term};
+  /* The last primary does not lag, and a restart makes the age of any node's data unknown. */
+  dw_promote_options o = {.timeout_ms = r->promote_timeout_ms,
+                          .max_lag_ms = r->was_last_primary ? 0 : r->opt.max_lag_ms,
+                          .min_term = r->promote_term};
   int rc = change_role_promote(r->engine, &o, r->was_last_primary);
   char why[400];
   snprintf(why, sizeof why, "%s: %.300s", dw_rc_name(rc), rc ? dw_last_error() : "");

@@ -224,10 +224,7 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
   lost->by_copy |= by_copy;
   /* Data with a commit from after the erasure may have run beside the history that has the erasure. */
-  if (!r->remote && (!ran_as_copy(h, since, r->recorded_ms) || began_on_another_copy(h, theirs))) {
-    lost->disputed++;
-    lost->disputed_id = r->id;
-  }
+  lost->is_disputed |= !r->remote && (!ran_as_copy(h, since, r->recorded_ms) || began_on_another_copy(h, theirs));
   return erasure_set_add(&lost->set, r);
 }
 

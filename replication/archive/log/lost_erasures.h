@@ -38,13 +38,10 @@ struct lost_at_start {
   size_t beyond_log;         /* counts others, whose start is before the log, so that they cannot be applied */
   bool by_copy;              /* a copy has lost one. The others belong to linked clusters, which send them again */
   bool by_successor;         /* one was recorded by a later primary */
+  bool is_disputed;          /* one in `set` may belong to another copy, although this node knows that it is a copy */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
    * started from a copy; or "". It is not in `set`. */
   char doubtful[DW_ERASURE_ID_BYTES];
-  /* The number of those in `set` that may belong to another copy although this node knows that it is one, and the id of
-   * the last. Only an operator can tell. */
-  size_t disputed;
-  struct hash128 disputed_id;
 };
 /* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a
  * start. Reads the store and the log, and has their errors. */

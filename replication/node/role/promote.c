@@ -106,6 +106,7 @@ static void fill_self(struct node *n, struct promotion_self *self) {
   *self = (struct promotion_self){.durable = pos.tail,
                                   .staleness_ms = pos.staleness_ms,
                                   .promised_epoch = promise.epoch,
+                                  .is_copy = history_may_lack_writes(n->e),
                                   .lacks = pos.lacks,
                                   .encrypted = encryption_log_key(n->e) != 0};
 }

@@ -126,7 +126,7 @@ def the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing(primary, clone
     # After a rollback of its disk, the primary would have the same state.
     pathlib.Path("record").rename(record)
     dabbawal("declare-copy", primary.stop().dir)
-    primary.start().await_log("that another copy of it may have stored")
+    primary.start().await_log("that another copy of the cluster may have stored")
     dabbawal("declare-copy", primary.address)
     eventually("the erasure", lambda: primary.ask("MGET", "customer", "other"), lambda reply: reply == [None, "stays"])
 

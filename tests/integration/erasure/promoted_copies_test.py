@@ -118,7 +118,10 @@ def an_elected_copy_never_serves_erased_keys(processes):
     """One node returns late, so the new primary has not heard that it supports erasures."""
     cluster = cluster_with_an_erasure(processes)
     *first, last = cluster.nodes
-    for node in start_all(first):
+    start_all(first)
+    await_("a failed election", lambda: any("all voters must answer" in node.log() for node in first))
+    await_("the promotion", lambda: any(tool("promote", node.resp).returncode == 0 for node in first))
+    for node in first:
         await_erased(node)
     await_erased(last.start())
     await_complete(await_settled(cluster.nodes))
@@ -228,7 +231,7 @@ def a_follower_waits_until_it_has_applied_the_erasure(primary, follower):
     older_follower(primary, follower).start("--primary", primary.listen, "--apply-delay", "1h", *archive_flags(primary))
     primary.start().await_followers(1, counting=False)
     follower.await_lsn("written_lsn", primary.status()["commit_lsn"])
-    until = time.monotonic() + 1  # the node checks five times a second
+    until = time.monotonic() + 2  # the node checks every second
     while time.monotonic() < until:
         says(follower.ask("GET", "customer"), *SUSPENDED)
     await_erased(follower.restart("--primary", primary.listen, *archive_flags(primary)))
@@ -334,21 +337,58 @@ def a_moved_primary_disputes_the_erasure_of_a_clone(primary, clone):
     delete_disputed(erasure, primary.start())
 
 
+def recover_twice(node):
+    """Returns the id of the first recovery's erasure, which the running node disputes."""
+    node.start(*archive_flags(node)).await_archived(node.set("customer", SECRET))
+    node.set("live", "stays")
+    copy_all([node])
+    roll_back([node])
+    fill(node.start())
+    erasure = erase(node, "customer")
+    roll_back([node])
+    node.start().await_log(f"erasures/{erasure}")
+    return erasure
+
+
 def an_operator_applies_the_erasure_of_an_earlier_recovery(primary, follower):
-    flags = archive_flags(primary)
-    primary.start(*flags).await_archived(primary.set("customer", SECRET))
-    copy_all([primary])
-    roll_back([primary])
-    fill(primary.start())
-    erase(primary, "customer")
-    roll_back([primary])
-    primary.start().await_log("run 'dabbawal declare-copy HOST:PORT' on this node now")
-    follower.start("--primary", primary.listen, *flags).await_finding("keys-suspended")
+    recover_twice(primary)
+    follower.start("--primary", primary.listen, *archive_flags(primary)).await_finding("keys-suspended")
     dabbawal("declare-copy", follower.address)  # only the primary takes the decision
     says(primary.restart().ask("GET", "customer"), *SUSPENDED)
     dabbawal("declare-copy", primary.address)
     for node in (primary, follower):
         await_erased(node)
+
+
+def a_declaration_confirms_only_what_the_log_has_named(primary, clone):
+    recover_twice(primary)
+    shutil.copytree(f"copy-{primary.name}", clone.dir)
+    pathlib.Path(clone.dir, "PLACE").unlink()
+    fill(clone.start("--archive", f"file://{clone.processes.dir}/tests"))
+    erasure = erase(clone, "live")
+    record = next(pathlib.Path("tests").glob(f"*/erasures/{erasure}")).relative_to("tests")
+    shutil.copy("tests" / record, "archive" / record)
+    dabbawal("declare-copy", primary.address)
+    primary.await_log(f"erasures/{erasure}")
+    with archive_away():  # so that the primary still has the record in memory
+        ("away" / record).unlink()
+        dabbawal("declare-copy", primary.address)
+        until = time.monotonic() + 2  # the node checks every second
+        while time.monotonic() < until:
+            says(primary.ask("GET", "live"), *SUSPENDED)
+    await_erased(primary)
+    assert primary.call("GET", "live") == "stays"
+
+
+def a_new_follower_gets_no_checkpoint_during_a_dispute(primary, follower):
+    """It would lack the log since the gap, so it could neither suspend its keys nor erase them."""
+    erase(primary.start(*archive_flags(primary)), "trims the log")
+    await_complete(primary)
+    recover_twice(primary.stop())
+    follower.start("--primary", primary.listen, *archive_flags(primary)).await_log("cannot create a checkpoint", "An operator must decide")
+    dabbawal("declare-copy", primary.address)
+    await_("the data", lambda: follower.ask("GET", "live") == "stays")
+    assert follower.call("GET", "customer") is None
 
 
 def a_full_disk_does_not_bring_erased_keys_back(primary, follower):
@@ -418,6 +458,7 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      a_late_erasure_loses_no_acknowledged_write, the_erasure_of_a_known_clone_is_disputed, an_erasure_that_is_older_than_the_data_is_disputed,
      an_erasure_is_disputed_if_the_age_of_the_data_is_unknown, a_moved_primary_disputes_the_erasure_of_a_clone,
      an_operator_applies_the_erasure_of_an_earlier_recovery, a_full_disk_does_not_bring_erased_keys_back,
+     a_declaration_confirms_only_what_the_log_has_named, a_new_follower_gets_no_checkpoint_during_a_dispute,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
      a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)

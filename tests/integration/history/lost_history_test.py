@@ -160,9 +160,9 @@ def roll_back(node):
     dabbawal("declare-copy", shutil.move(f"{node.dir}.copy", node.dir))
 
 
-def cluster_with_an_older_copy_of_the_primary(processes):
+def cluster_with_an_older_copy_of_the_primary(processes, *flags, nodes=3):
     """Returns the nodes, with the primary first. They fail over automatically."""
-    cluster = Shards(processes, "--auto-rejoin", etcd=True, lease="10s").cluster("a", nodes=3)
+    cluster = Shards(processes, "--auto-rejoin", *flags, etcd=True, lease="10s").cluster("a", nodes=nodes)
     cluster.primary.set("before", 1)
     snapshot(cluster.primary)
     cluster.primary.set("after", 1)
@@ -178,6 +178,15 @@ def a_copy_of_the_last_primary_does_not_overrule_newer_followers(processes):
     assert old.start().status()["role"] == "follower"
     for node in others:
         node.start()
+    assert await_settled(nodes).call("MGET", "before", "after") == ["1", "1"]
+
+
+def a_copy_does_not_elect_itself_while_its_partner_is_down(processes):
+    old, other = nodes = cluster_with_an_older_copy_of_the_primary(processes, "--failover-max-lag", "1h", nodes=2)
+    other.kill()
+    roll_back(old)
+    old.start().await_log("all voters must answer")
+    other.start()
     assert await_settled(nodes).call("MGET", "before", "after") == ["1", "1"]
 
 
@@ -289,7 +298,8 @@ def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
 
 
 play(a_cluster_that_starts_from_a_copy_knows_it_on_every_node, members_recover_from_the_copy_of_a_follower,
-     a_copy_that_has_caught_up_is_complete, a_copy_of_the_last_primary_does_not_overrule_newer_followers, a_copy_of_the_last_primary_is_elected_by_empty_nodes,
+     a_copy_that_has_caught_up_is_complete, a_copy_of_the_last_primary_does_not_overrule_newer_followers,
+     a_copy_does_not_elect_itself_while_its_partner_is_down, a_copy_of_the_last_primary_is_elected_by_empty_nodes,
      a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election, an_operator_declares_a_snapshot,
      a_late_prepare_cannot_contradict_a_lost_abort, a_router_closes_old_connections_when_the_primary_returns_as_a_copy_of_an_earlier_term,
      transactions_finish_once_the_policy_of_a_lost_site_is_removed)

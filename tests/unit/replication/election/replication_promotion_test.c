@@ -88,6 +88,26 @@ START_TEST(an_unverified_vote_matters_only_if_the_verified_voters_are_too_few) {
 }
 END_TEST
 
+/* The copy is the candidate in even cases, and its voter in odd ones. The third node is down in cases 0 to 3, of which
+ * the last two are manual promotions. It is empty in cases 4 and 5. */
+START_TEST(a_failover_that_relies_on_a_copy_must_hear_all_voters) {
+  struct promotion_config cfg = config(2, 1);
+  struct promotion_self self = self_at(5, 10);
+  struct msg_fenced voter = answer(2, 5, 10, FENCE_TOLD);
+  cfg.min_term = _i / 2 != 1;
+  self.is_copy = _i % 2 == 0;
+  voter.formats.features = _i % 2 ? NODE_MAY_LACK_WRITES : 0;
+  promotion_start(&p, &cfg, &self, 0);
+  says(0, FENCE_ASK, &voter, 1);
+  if (_i >= 4) promotion_peer_is_empty(&p, 1);
+  promotion_unreachable(&p, 1, "refused", 1);
+  if (_i < 2)
+    failed(DW_NOT_ENOUGH_FOLLOWERS, "all voters must answer");
+  else
+    ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
+}
+END_TEST
+
 /* Case 0 succeeds. In case 1 the candidate was not the last primary, and in case 2 a voter does not answer. */
 START_TEST(the_last_primary_needs_no_promises_from_empty_voters_if_all_others_promise) {
   struct promotion_config cfg = config(3, 1);
@@ -819,6 +839,7 @@ int main(void) {
   Suite *s = suite_create("replication_promotion");
   TCase *t = tcase_create("machine");
   tcase_set_timeout(t, 120);
+  tcase_add_loop_test(t, a_failover_that_relies_on_a_copy_must_hear_all_voters, 0, 6);
   tcase_add_test(t, promises_are_counted_with_what_is_known_by_then);
   tcase_add_test(t, so_many_promises_are_needed_that_every_ack_quorum_is_met);
   tcase_add_test(t, promises_are_collected_and_the_epoch_begins);
