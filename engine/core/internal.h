@@ -143,6 +143,9 @@ struct tenure {
   atomic_uint_fast64_t withheld_lsn;    /* withhold.h; 0 unless the data is withheld or suspended. Read without mu */
   char withheld_why[400];               /* constant while it is withheld */
   _Atomic(const char *) suspended_why;
+  const char *own_suspension;  /* the reason that withhold_suspend was given, or NULL */
+  uint64_t upstream_resumed_ns; /* 0 unless the upstream node has caused a suspension; UINT64_MAX until it has resumed */
+  dw_lsn upstream_resumed_lsn; /* the primary's commit LSN after that time, or UINT64_MAX while that is unknown */
   atomic_bool refuses_checkpoints;
   /* The last disk check of lease_touch_disk. Only the maintenance job uses these. */
   uint64_t touched_ns;

@@ -133,6 +133,7 @@ void history_caught_up(dw_engine *e, uint64_t as_of_ns) {
 
 void history_epoch_begun(dw_engine *e, dw_history_gap gap) {
   if (history_unverified(e)) end_unverified(e);
+  withhold_leave_upstream(e);
   if (gap)
     engine_log(e, DW_LOG_WARN,
                "after %s, this cluster may lack writes that were confirmed after LSN %llu. It does not decide "

@@ -14,6 +14,7 @@
 
 #define FILE_NAME "WITHHELD" /* one line: the LSN, and the reason for an operator */
 #define FILE_MAX_BYTES 4096u
+#define BY_UPSTREAM "the node that it follows lacks an erasure; see that node's log"
 #define SUSPENDED UINT64_MAX /* in place of the LSN, so that a read needs only one test */
 
 /* Returns 0 unless the data is withheld. */
@@ -78,20 +79,57 @@ int withhold_forget(struct env *env, const char *dir) {
   return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : env->ops->sync_dir(env, dir);
 }
 
-void withhold_suspend(dw_engine *e, const char *why) {
-  uint_fast64_t none = 0;
-  e->tenure.suspended_why = why;
-  key_restriction_set(e, RESTRICTION_SUSPENDED | RESTRICTION_SUSPENDED_COMMITS, true);
-  if (atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &none, SUSPENDED))
+/* Requires the engine's mutex. */
+static void update_suspension(dw_engine *e) {
+  const char *why = e->tenure.own_suspension;
+  uint_fast64_t none = 0, suspended = SUSPENDED;
+  if (!why && e->tenure.upstream_resumed_ns) why = BY_UPSTREAM;
+  if (why) e->tenure.suspended_why = why;
+  key_restriction_set(e, RESTRICTION_SUSPENDED | RESTRICTION_SUSPENDED_COMMITS, why != NULL);
+  if (why && atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &none, SUSPENDED))
     engine_log(e, DW_LOG_WARN, "this node serves no keys for now: %s", why);
+  if (!why && atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &suspended, 0))
+    engine_log(e, DW_LOG_INFO, "this node serves its keys again");
+}
+
+void withhold_suspend(dw_engine *e, const char *why) {
+  engine_lock(e);
+  e->tenure.own_suspension = why;
+  update_suspension(e);
+  engine_unlock(e);
 }
 
 void withhold_resume(dw_engine *e) {
-  uint_fast64_t suspended = SUSPENDED;
-  if (atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &suspended, 0))
-    engine_log(e, DW_LOG_INFO, "this node serves its keys again");
-  key_restriction_set(e, RESTRICTION_SUSPENDED | RESTRICTION_SUSPENDED_COMMITS, false);
+  withhold_suspend(e, NULL);
   withhold_refuse_checkpoints(e, false);
+}
+
+void withhold_note_upstream(dw_engine *e, bool is_suspended) {
+  engine_lock(e);
+  if (is_suspended && !is_primary(e))
+    e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
+  else if (e->tenure.upstream_resumed_ns == UINT64_MAX)
+    e->tenure.upstream_resumed_ns = engine_now_ns(e);
+  update_suspension(e);
+  engine_unlock(e);
+}
+
+void withhold_leave_upstream(dw_engine *e) {
+  engine_lock(e);
+  e->tenure.upstream_resumed_ns = 0;
+  update_suspension(e);
+  engine_unlock(e);
+}
+
+/* The first LSN stays the goal, so that a follower that lags resumes too. */
+static void resume_after_upstream(dw_engine *e, dw_lsn commit_lsn, uint64_t as_of_ns) {
+  engine_lock(e);
+  if (as_of_ns >= e->tenure.upstream_resumed_ns) {
+    e->tenure.upstream_resumed_lsn = least(e->tenure.upstream_resumed_lsn, commit_lsn);
+    if (e->applied_lsn >= e->tenure.upstream_resumed_lsn) e->tenure.upstream_resumed_ns = 0;
+  }
+  update_suspension(e);
+  engine_unlock(e);
 }
 
 void withhold_refuse_checkpoints(dw_engine *e, bool refuses) {
@@ -119,12 +157,14 @@ int withhold_check_read(const dw_engine *e, uint8_t ns) {
   return ns_is_database(ns) ? withhold_check(e) : DW_OK;
 }
 
-void withhold_note_primary(dw_engine *e, dw_lsn commit_lsn) {
+void withhold_note_primary(dw_engine *e, dw_lsn commit_lsn, uint64_t as_of_ns) {
   const dw_lsn lsn = withheld_lsn(e);
+  if (withhold_is_suspended(e)) resume_after_upstream(e, commit_lsn, as_of_ns);
   if (!lsn || e->applied_lsn < least(lsn, commit_lsn)) return;
   pthread_mutex_lock(&e->node_mu);
   (void)withhold_forget(e->env, e->dir); /* a file that stays makes the next start wait for a primary, which is safe */
   e->tenure.withheld_lsn = 0;
   pthread_mutex_unlock(&e->node_mu);
+  resume_after_upstream(e, commit_lsn, as_of_ns); /* a suspension may remain */
   engine_log(e, DW_LOG_INFO, "this node has caught up with the primary, and serves reads again");
 }

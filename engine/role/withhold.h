@@ -3,13 +3,16 @@
  * or with a restart unless the state was saved.
  *
  * If the cluster can remove that data itself, a node only "suspends" its keys until that is done. It refuses reads and
- * writes of keys, except for those of the repair, but it keeps its role, serves followers and can be promoted.
+ * writes of keys, except for those of the repair, but it keeps its role, serves followers and can be promoted. Its
+ * followers have the same data, so they suspend their keys too.
  *
  * Any thread may call these functions, without the engine's mutex. */
 #ifndef DW_ENGINE_ROLE_WITHHOLD_H
 #define DW_ENGINE_ROLE_WITHHOLD_H
 
 #include "engine/core/engine.h"
+
+#define NODE_KEYS_SUSPENDED 0x1u /* is reported along with the features that a node supports */
 
 /* `lsn` is where the history that this node lacks has removed the data. `why` tells clients and the log the cause and
  * the remedy. Does nothing on a follower, or if the node withholds its data already. */
@@ -19,8 +22,8 @@ void withhold_save(dw_engine *);
 int withhold_open(dw_engine *);                     /* at open: reads that file */
 int withhold_forget(struct env *, const char *dir); /* deletes it durably, if it exists */
 
-/* `why` must be static. The log leader refuses writes from its next group on. Only one thread at a time may call these
- * two, and they leave withheld data withheld. */
+/* `why` must be static. The log leader refuses writes from its next group on. These two leave withheld
+ * data withheld. */
 void withhold_suspend(dw_engine *, const char *why);
 void withhold_resume(dw_engine *);
 bool withhold_is_suspended(const dw_engine *);
@@ -34,7 +37,11 @@ int withhold_check(const dw_engine *);
 int withhold_check_role(const dw_engine *); /* the same, but a suspension does not count */
 /* The same for a read in a namespace. System records stay readable, so that an operator can log in and act. */
 int withhold_check_read(const dw_engine *, uint8_t ns);
-/* Reports that this follower streams from a primary with this commit LSN. */
-void withhold_note_primary(dw_engine *, dw_lsn commit_lsn);
+/* Reports whether the upstream node has NODE_KEYS_SUSPENDED. This follower resumes once it has applied what the primary
+ * has committed after that has ended, or when withhold_leave_upstream reports its promotion. */
+void withhold_note_upstream(dw_engine *, bool is_suspended);
+void withhold_leave_upstream(dw_engine *);
+/* Reports that this follower streams from a primary that had this commit LSN at that monotonic time or later. */
+void withhold_note_primary(dw_engine *, dw_lsn commit_lsn, uint64_t as_of_ns);
 
 #endif

@@ -20,9 +20,7 @@
 #define APPLYING                                                                                                       \
   "it runs on older data, and lacks an erasure that its archive has. A primary with that archive applies it again; "   \
   "if that takes long, see the primary's log"
-#define DISPUTED                                                                                                       \
-  "it runs on a copy, and lacks an erasure in its archive that may belong to another copy of the cluster. An "         \
-  "operator must decide; see the primary's log"
+#define DISPUTED "it lacks an erasure. An operator must decide; see the primary's log"
 #define SEARCHING "it runs on older data, and is still reading the erasures in its archive"
 
 /* ---- acting on the result -------------------------------------------------------------------------- */
@@ -240,7 +238,8 @@ static void run(void *arg) {
 /* The caller holds mu. */
 static void request_if_due(struct erasure_check *c, bool is_due) {
   const uint64_t gap_epoch = history_gap_epoch(c->engine);
-  const bool is_unverified = history_unverified(c->engine);
+  /* An empty node learns that its source is a copy before it has any data to judge. */
+  const bool is_unverified = history_unverified(c->engine) && current_epoch(c->engine);
   if (is_due || gap_epoch != c->gap_epoch || (is_unverified && !c->is_unverified)) {
     c->requested++;
     service_wake(&c->thread);

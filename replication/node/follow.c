@@ -617,7 +617,7 @@ static void relays_lost(struct node *n) {
 static void verify_history(struct node *n, dw_lsn primary_commit, uint64_t round_trip_ns) {
   struct engine_positions pos;
   if (receiver_state(n->follow->r) != DW_PEER_STREAMING) return;
-  withhold_note_primary(n->e, primary_commit);
+  withhold_note_primary(n->e, primary_commit, node_now(n) - round_trip_ns);
   if (!history_unverified(n->e)) return;
   engine_positions(n->e, &pos);
   if (pos.tail.lsn >= primary_commit) history_caught_up(n->e, node_now(n) - round_trip_ns);
@@ -630,6 +630,7 @@ static void on_members(struct node *n, const struct recv_action *a) {
   departed_heard(n, a->departed);
   receiver_upstream(n->follow->r, &upstream);
   const struct msg_member *m = members_find(a->members, upstream.node_id);
+  withhold_note_upstream(n->e, m && m->formats.features & NODE_KEYS_SUSPENDED);
   if (m && m->formats.features & NODE_MAY_LACK_WRITES && !history_unverified(n->e) && history_suspect(n->e))
     engine_log(n->e, DW_LOG_WARN, "cannot record that this node has copied data: %s", dw_last_error());
 }

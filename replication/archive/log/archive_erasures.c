@@ -394,6 +394,13 @@ static int load_object(void *arg, const struct bucket_entry *entry) {
   if (!bucket_name_valid(entry->name) || is_special(entry)) return DW_OK;
   int rc = read_object(l->bucket, entry->name, l->ring, &r, &history);
   if (rc == DW_OK) rc = sort_erasure(l, &r, history.epoch);
+  if (rc == DW_OK && l->say && history.copy_hash && history.epoch > l->point.epoch && !r.remote) {
+    snprintf(line, sizeof line,
+             "warning: the erasure %.400s was stored after a start from a copy. If that was a copy for tests, delete "
+             "this object and restore again, or its keys stay deleted",
+             entry->name);
+    l->say(l->arg, line);
+  }
   if (rc == DW_OK) return buf_append(l->names, &(struct erasure_name){*l->cluster, r.id}, sizeof(struct erasure_name));
   if (rc != DW_CORRUPT && rc != DW_BAD_KEY && rc != DW_UNSUPPORTED) return rc;
   snprintf(line, sizeof line,

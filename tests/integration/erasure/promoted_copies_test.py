@@ -288,7 +288,7 @@ def delete_disputed(erasure, primary, *followers):
     primary.await_log(f"delete the object erasures/{erasure}")
     for node in (primary, *followers):
         node.await_finding("keys-suspended")
-        says(node.ask("GET", "customer"), *SUSPENDED, "An operator must decide")
+        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: "An operator must decide" in str(reply))
     next(pathlib.Path("archive").glob(f"*/erasures/{erasure}")).unlink()
     for node in (primary, *followers):
         eventually("the key", lambda node=node: node.ask("GET", "customer"), lambda reply: reply == SECRET)
@@ -391,6 +391,30 @@ def a_new_follower_gets_no_checkpoint_during_a_dispute(primary, follower):
     assert follower.call("GET", "customer") is None
 
 
+def new_followers_of_a_suspended_copy_serve_no_keys(primary, follower, empty, without_archive):
+    """They begin with a checkpoint, as in the recovery from one copy."""
+    erase(primary.start("--node-id", 1, *archive_flags(primary)), "trims the log")
+    await_complete(primary)
+    older_follower(primary.stop(), follower).start()
+    empty.start("--primary", follower.listen, *archive_flags(primary))
+    without_archive.start("--primary", follower.listen)
+    for node in (empty, without_archive):
+        node.await_status("the data", lambda status: status["applied_lsn"] and status["bootstraps"])
+        says(node.ask("GET", "customer"), *SUSPENDED)
+    eventually("its own search", lambda: empty.ask("GET", "customer"), lambda reply: "An operator must decide" in reply)
+    promote(follower)
+    for node in (empty, without_archive):
+        await_erased(node)
+        assert node.call("GET", "other") == "stays"
+
+
+def a_restore_warns_of_the_erasure_of_a_known_clone(primary, clone):
+    erasure = erase_in_clone(primary, clone, is_detected=True)
+    primary.await_archived(primary.set("after the erasure", 1))
+    done = tool("restore", archive_flags(primary)[1], "restored", "--epoch", primary.status()["epoch"])
+    says(done.stdout + done.stderr, f"{erasure} was stored after a start from a copy")
+
+
 def a_full_disk_does_not_bring_erased_keys_back(primary, follower):
     if not can_mount():
         return
@@ -459,6 +483,7 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      an_erasure_is_disputed_if_the_age_of_the_data_is_unknown, a_moved_primary_disputes_the_erasure_of_a_clone,
      an_operator_applies_the_erasure_of_an_earlier_recovery, a_full_disk_does_not_bring_erased_keys_back,
      a_declaration_confirms_only_what_the_log_has_named, a_new_follower_gets_no_checkpoint_during_a_dispute,
+     new_followers_of_a_suspended_copy_serve_no_keys, a_restore_warns_of_the_erasure_of_a_known_clone,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
      a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)
