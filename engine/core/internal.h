@@ -146,7 +146,7 @@ struct tenure {
   const char *own_suspension;  /* the reason that withhold_suspend was given, or NULL */
   uint64_t upstream_resumed_ns; /* 0 unless the upstream node has caused a suspension; UINT64_MAX until it has resumed */
   dw_lsn upstream_resumed_lsn; /* the primary's commit LSN after that time, or UINT64_MAX while that is unknown */
-  atomic_bool refuses_checkpoints;
+  atomic_bool refuses_checkpoints, refuses_followers;
   /* The last disk check of lease_touch_disk. Only the maintenance job uses these. */
   uint64_t touched_ns;
   dw_lsn touched_lsn;

@@ -52,6 +52,11 @@ bool history_unverified(dw_engine *e) {
   return e->history.unverified;
 }
 
+bool history_runs_on_copy(dw_engine *e) {
+  struct epoch_record last;
+  return history_unverified(e) || (engine_last_epochs(e, &last, 1) && last.gap == DW_GAP_COPY);
+}
+
 bool history_may_lack_writes(dw_engine *e) {
   engine_lock(e);
   const struct epoch_record *last = e->epochs.count ? &e->epochs.records[e->epochs.count - 1] : NULL;

@@ -12,7 +12,8 @@
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
-#define FILE_NAME "WITHHELD" /* one line: the LSN, and the reason for an operator */
+#define FILE_NAME "WITHHELD"      /* one line: the LSN, and the reason for an operator */
+#define UPSTREAM_FILE "SUSPENDED" /* exists while the upstream node causes a suspension */
 #define FILE_MAX_BYTES 4096u
 #define BY_UPSTREAM "the node that it follows lacks an erasure; see that node's log"
 #define SUSPENDED UINT64_MAX /* in place of the LSN, so that a read needs only one test */
@@ -51,13 +52,12 @@ void withhold_save(dw_engine *e) {
   pthread_mutex_unlock(&e->node_mu);
 }
 
-/* Like copy detection, this applies only to real directories. A file that cannot be read counts too. */
-int withhold_open(dw_engine *e) {
+/* A file that cannot be read counts too. */
+static int load_withheld(dw_engine *e) {
   char number[24] = "";
   uint8_t *bytes = NULL;
   size_t n = 0;
   bool exists = false;
-  if (!e->env->ops->place) return DW_OK;
   char *path = path_join(e->dir, FILE_NAME);
   const int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
   if (exists && env_read_file(e->env, path, FILE_MAX_BYTES, &bytes, &n) == DW_OK && n)
@@ -72,18 +72,27 @@ int withhold_open(dw_engine *e) {
   return rc;
 }
 
-int withhold_forget(struct env *env, const char *dir) {
-  char *path = path_join(dir, FILE_NAME);
+static int delete_file(struct env *env, const char *dir, const char *name) {
+  char *path = path_join(dir, name);
   const int rc = path ? env->ops->unlink(env, path) : DW_NO_MEMORY;
   free(path);
   return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : env->ops->sync_dir(env, dir);
 }
 
-/* Requires the engine's mutex. */
+int withhold_forget(struct env *env, const char *dir) {
+  return delete_file(env, dir, FILE_NAME);
+}
+
+/* ---- suspension ------------------------------------------------------------------------------------ */
+
+/* Returns the reason, or NULL. This function and the next require the engine's mutex. */
+static const char *suspension(const dw_engine *e) {
+  return e->tenure.own_suspension ? e->tenure.own_suspension : e->tenure.upstream_resumed_ns ? BY_UPSTREAM : NULL;
+}
+
 static void update_suspension(dw_engine *e) {
-  const char *why = e->tenure.own_suspension;
+  const char *why = suspension(e);
   uint_fast64_t none = 0, suspended = SUSPENDED;
-  if (!why && e->tenure.upstream_resumed_ns) why = BY_UPSTREAM;
   if (why) e->tenure.suspended_why = why;
   key_restriction_set(e, RESTRICTION_SUSPENDED | RESTRICTION_SUSPENDED_COMMITS, why != NULL);
   if (why && atomic_compare_exchange_strong(&e->tenure.withheld_lsn, &none, SUSPENDED))
@@ -97,6 +106,7 @@ void withhold_suspend(dw_engine *e, const char *why) {
   e->tenure.own_suspension = why;
   update_suspension(e);
   engine_unlock(e);
+  withhold_refuse_followers(e, false); /* they learn of the suspension now */
 }
 
 void withhold_resume(dw_engine *e) {
@@ -104,32 +114,75 @@ void withhold_resume(dw_engine *e) {
   withhold_refuse_checkpoints(e, false);
 }
 
-void withhold_note_upstream(dw_engine *e, bool is_suspended) {
-  engine_lock(e);
-  if (is_suspended && !is_primary(e))
-    e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
-  else if (e->tenure.upstream_resumed_ns == UINT64_MAX)
-    e->tenure.upstream_resumed_ns = engine_now_ns(e);
+/* Sets upstream_resumed_ns, and releases the engine's mutex. The file is deleted or written afterwards. */
+static void set_upstream_and_unlock(dw_engine *e, uint64_t resumed_ns) {
+  const bool changes_file = !resumed_ns != !e->tenure.upstream_resumed_ns;
+  e->tenure.upstream_resumed_ns = resumed_ns;
   update_suspension(e);
   engine_unlock(e);
+  if (!changes_file) return;
+  if (resumed_ns ? env_write_file_atomic(e->env, e->dir, UPSTREAM_FILE, "\n", 1)
+                 : delete_file(e->env, e->dir, UPSTREAM_FILE))
+    engine_log(e, DW_LOG_WARN, "cannot record whether this node's keys are suspended: %s", dw_error_keep().text);
+}
+
+void withhold_note_upstream(dw_engine *e, bool is_suspended) {
+  engine_lock(e);
+  uint64_t resumed_ns = e->tenure.upstream_resumed_ns;
+  if (is_suspended && !is_primary(e))
+    resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
+  else if (resumed_ns == UINT64_MAX)
+    resumed_ns = engine_now_ns(e);
+  set_upstream_and_unlock(e, resumed_ns);
 }
 
 void withhold_leave_upstream(dw_engine *e) {
   engine_lock(e);
-  e->tenure.upstream_resumed_ns = 0;
-  update_suspension(e);
-  engine_unlock(e);
+  if (e->tenure.upstream_resumed_ns && !e->tenure.own_suspension)
+    engine_log(e, DW_LOG_ERROR,
+               "this new primary may serve erased keys: the node that it followed lacked an erasure, and this node has "
+               "found none that it can apply. Run 'dabbawal doctor --compliance', and erase the keys again");
+  set_upstream_and_unlock(e, 0);
 }
 
 /* The first LSN stays the goal, so that a follower that lags resumes too. */
 static void resume_after_upstream(dw_engine *e, dw_lsn commit_lsn, uint64_t as_of_ns) {
   engine_lock(e);
-  if (as_of_ns >= e->tenure.upstream_resumed_ns) {
+  uint64_t resumed_ns = e->tenure.upstream_resumed_ns;
+  if (as_of_ns >= resumed_ns) {
     e->tenure.upstream_resumed_lsn = least(e->tenure.upstream_resumed_lsn, commit_lsn);
-    if (e->applied_lsn >= e->tenure.upstream_resumed_lsn) e->tenure.upstream_resumed_ns = 0;
+    if (e->applied_lsn >= e->tenure.upstream_resumed_lsn) resumed_ns = 0;
   }
+  set_upstream_and_unlock(e, resumed_ns);
+}
+
+static int load_suspension(dw_engine *e) {
+  bool exists = false;
+  char *path = path_join(e->dir, UPSTREAM_FILE);
+  const int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
+  free(path);
+  if (!exists) return rc;
+  engine_lock(e);
+  e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
   update_suspension(e);
   engine_unlock(e);
+  if (is_primary(e)) withhold_leave_upstream(e);
+  return rc;
+}
+
+/* Like copy detection, this applies only to real directories. */
+int withhold_open(dw_engine *e) {
+  if (!e->env->ops->place) return DW_OK;
+  const int rc = load_withheld(e);
+  return rc ? rc : load_suspension(e);
+}
+
+void withhold_refuse_followers(dw_engine *e, bool refuses) {
+  e->tenure.refuses_followers = refuses;
+}
+
+bool withhold_refuses_followers(const dw_engine *e) {
+  return e->tenure.refuses_followers;
 }
 
 void withhold_refuse_checkpoints(dw_engine *e, bool refuses) {
@@ -139,6 +192,8 @@ void withhold_refuse_checkpoints(dw_engine *e, bool refuses) {
 int withhold_check_checkpoint(const dw_engine *e) {
   return e->tenure.refuses_checkpoints ? withhold_check(e) : DW_OK;
 }
+
+/* ---- checks ---------------------------------------------------------------------------------------- */
 
 bool withhold_is_suspended(const dw_engine *e) {
   return e->tenure.withheld_lsn == SUSPENDED;
@@ -163,8 +218,9 @@ void withhold_note_primary(dw_engine *e, dw_lsn commit_lsn, uint64_t as_of_ns) {
   if (!lsn || e->applied_lsn < least(lsn, commit_lsn)) return;
   pthread_mutex_lock(&e->node_mu);
   (void)withhold_forget(e->env, e->dir); /* a file that stays makes the next start wait for a primary, which is safe */
-  e->tenure.withheld_lsn = 0;
+  engine_lock(e);
+  e->tenure.withheld_lsn = suspension(e) ? SUSPENDED : 0;
+  engine_unlock(e);
   pthread_mutex_unlock(&e->node_mu);
-  resume_after_upstream(e, commit_lsn, as_of_ns); /* a suspension may remain */
   engine_log(e, DW_LOG_INFO, "this node has caught up with the primary, and serves reads again");
 }

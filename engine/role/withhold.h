@@ -19,7 +19,7 @@
 void withhold_begin(dw_engine *, dw_lsn lsn, const char *why);
 /* Saves the state in DIR/WITHHELD, for evidence that a restart would not find again. Blocks, and logs a failure. */
 void withhold_save(dw_engine *);
-int withhold_open(dw_engine *);                     /* at open: reads that file */
+int withhold_open(dw_engine *);                     /* at open: restores both states */
 int withhold_forget(struct env *, const char *dir); /* deletes it durably, if it exists */
 
 /* `why` must be static. The log leader refuses writes from its next group on. These two leave withheld
@@ -27,6 +27,10 @@ int withhold_forget(struct env *, const char *dir); /* deletes it durably, if it
 void withhold_suspend(dw_engine *, const char *why);
 void withhold_resume(dw_engine *);
 bool withhold_is_suspended(const dw_engine *);
+/* A copy refuses followers while it does not know whether it must suspend its keys. The two calls above end that too.
+ */
+void withhold_refuse_followers(dw_engine *, bool refuses);
+bool withhold_refuses_followers(const dw_engine *);
 /* A node that begins with a checkpoint lacks the log that it would need to suspend or repair its keys. A suspended node
  * can therefore refuse to create checkpoints, with DW_STALE, until it resumes. */
 void withhold_refuse_checkpoints(dw_engine *, bool refuses);
@@ -38,7 +42,8 @@ int withhold_check_role(const dw_engine *); /* the same, but a suspension does n
 /* The same for a read in a namespace. System records stay readable, so that an operator can log in and act. */
 int withhold_check_read(const dw_engine *, uint8_t ns);
 /* Reports whether the upstream node has NODE_KEYS_SUSPENDED. This follower resumes once it has applied what the primary
- * has committed after that has ended, or when withhold_leave_upstream reports its promotion. */
+ * has committed after that has ended, or when withhold_leave_upstream reports its promotion. DIR/SUSPENDED keeps this
+ * over a restart, so a change blocks. */
 void withhold_note_upstream(dw_engine *, bool is_suspended);
 void withhold_leave_upstream(dw_engine *);
 /* Reports that this follower streams from a primary that had this commit LSN at that monotonic time or later. */

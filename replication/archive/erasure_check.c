@@ -79,8 +79,8 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
   uint64_t kept = 0;
   const size_t count = erasure_set_count(&lost->set);
-  withhold_suspend(e, APPLYING);
   withhold_refuse_checkpoints(e, !c->has_logged_failure); /* the commit may need a new follower */
+  withhold_suspend(e, APPLYING);
   const int rc = erasures_apply_lost(e, &lost->set, &lost->start, &kept);
   const struct dw_message why = dw_error_keep();
   if (rc == DW_OK) {
@@ -128,8 +128,8 @@ static bool awaits_operator(struct erasure_check *c, const struct lost_at_start 
   if (!erasure_set_count(&lost->set) || (!lost->is_disputed && !erasure_set_count(&c->asked))) return false;
   const bool has_new = ask_operator(c, &lost->set);
   if (!has_new && engine_is_primary(e) && c->declared_epoch > c->asked_epoch) return false;
-  withhold_suspend(e, DISPUTED);
   withhold_refuse_checkpoints(e, !c->start.is_copy); /* a copy may need other nodes for its election */
+  withhold_suspend(e, DISPUTED);
   return true;
 }
 
@@ -171,7 +171,10 @@ static uint64_t act(struct erasure_check *c) {
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
-    if (!awaits_operator(c, &lost)) withhold_suspend(e, APPLYING);
+    if (!awaits_operator(c, &lost)) {
+      withhold_refuse_checkpoints(e, false);
+      withhold_suspend(e, APPLYING);
+    }
     again_ns = RETRY_NS;
   }
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
@@ -262,10 +265,12 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
     if (env_mono_ns(env) >= until_ns) break;
     env_cond_wait(env, &c->changed, &c->mu, until_ns);
   }
-  if (is_copy && c->tried < request && c->phase == CHECK_READING)
+  if (is_copy && c->tried < request && c->phase == CHECK_READING) {
+    withhold_refuse_checkpoints(c->engine, true);
     withhold_suspend(c->engine, SEARCHING);
-  else if (is_copy && (c->tried < request || c->has_failed) && !withhold_is_suspended(c->engine))
+  } else if (is_copy && (c->tried < request || c->has_failed) && !withhold_is_suspended(c->engine)) {
     log_unread_archive(c->engine);
+  }
   pthread_mutex_unlock(&c->mu);
 }
 
@@ -282,12 +287,11 @@ void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bu
 
 int erasure_check_start(struct erasure_check *c) {
   dw_engine *e = c->engine;
-  const dw_history history = history_get(e);
-  const bool is_copy = history.unverified || (history.gap == DW_GAP_COPY && history.gap_epoch == current_epoch(e));
-  const bool is_due = c->checks_opening;
+  const bool is_due = c->checks_opening, is_copy = history_runs_on_copy(e);
   const int rc = service_start(&c->thread, run, c, "dw-erasures");
   if (rc == DW_OK) await_search(c, is_due, OPENING_SEARCH_NS, is_copy);
   c->is_opening = false;
+  withhold_refuse_followers(e, false);
   return rc;
 }
 

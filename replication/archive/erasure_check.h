@@ -45,8 +45,8 @@ struct erasure_check {
 
 /* Call it while the engine opens. It takes the bucket, which may be NULL if erasure_check_start does not follow. */
 void erasure_check_init(struct erasure_check *, dw_engine *, struct bucket *);
-/* Waits for the archive for a bounded time, and then until a primary has tried to apply what it has lost. Has the
- * errors of service_start. */
+/* Waits for the archive for a bounded time, and then until a primary has tried to apply what it has lost. Ends
+ * withhold_refuse_followers. Has the errors of service_start. */
 int erasure_check_start(struct erasure_check *);
 void erasure_check_poll(struct erasure_check *); /* begins a search if one is due; does not block */
 /* Call them around a promotion. The first waits up to 3 seconds if the promotion may lose an erasure. */

@@ -520,8 +520,15 @@ static uint64_t asking_end_ns(const struct promotion *p) {
   const uint64_t silence_ns = p->cfg.timeout_ns / 8 < SILENCE_NS ? p->cfg.timeout_ns / 8 : SILENCE_NS;
   const uint64_t end = p->start_ns + p->cfg.timeout_ns / 2, early = p->asking_ns + silence_ns;
   if (!p->cfg.voters || !p->cfg.voters->set[VOTERS_NEW].regions.acks || p->cfg.handover || p->cfg.force) return end;
+  if (p->cfg.min_term && promotion_relies_on_unverified(p)) return end;
   const struct tally t = tally(p, -1);
   return t.have >= t.need && early < end ? early : end;
+}
+
+/* A voter that has more counts only once this node has fetched that. */
+static bool has_nothing_more(const struct promotion *p, const struct promotion_peer *peer) {
+  const struct msg_fenced *m = &peer->last;
+  return peer->empty || (peer->known && !(m->has_data && promotion_has_more(&m->durable, &p->self.durable)));
 }
 
 /* A voter that has not answered may be the only one left with a write that a copy has forgotten. Only an operator may
@@ -529,7 +536,7 @@ static uint64_t asking_end_ns(const struct promotion *p) {
 static bool must_hear_all_voters(struct promotion *p) {
   char missing[300];
   bool has_heard_all = true;
-  for (size_t i = 0; i < p->cfg.peers; i++) has_heard_all &= p->peer[i].known || p->peer[i].empty || is_learner(p, i);
+  for (size_t i = 0; i < p->cfg.peers; i++) has_heard_all &= has_nothing_more(p, &p->peer[i]) || is_learner(p, i);
   if (!p->cfg.min_term || p->cfg.handover || p->cfg.force || has_heard_all || !promotion_relies_on_unverified(p))
     return false;
   describe_missing(p, missing, sizeof missing);
@@ -748,7 +755,7 @@ void promotion_fetched(struct promotion *p, const char *why, const struct promot
   if (complete) p->cfg.max_lag_ms = 0; /* begins_fetch has checked it, and without a primary the age is unknown now */
   p->cfg.timeout_ns -= used_ns < p->cfg.timeout_ns ? used_ns : p->cfg.timeout_ns;
   p->start_ns = p->now_ns;
-  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].silent = !p->peer[i].answered;
+  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].silent = !p->peer[i].answered && !p->peer[i].empty;
   ask_all(p);
   begin_asking(p);
 }

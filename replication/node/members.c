@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "engine/role/known_nodes_run.h"
+#include "engine/role/withhold.h"
 #include "replication/membership/settings_mismatch.h"
 #include "replication/membership/priority_flags.h"
 #include "replication/node/departed.h"
@@ -163,6 +164,7 @@ void members_pump(struct node *n, bool tick) {
   if (n->settings_due && tick) note_settings(n);
   if (tick) note_priority(n);
   if (n->members.self.role != role) formats_pump(n); /* a new primary's followers must not get its earlier flags */
+  if (n->members_changed && withhold_is_suspended(n->e)) formats_pump(n); /* a new follower must not wait for a tick */
   const bool new_record = n->membership.listed_views != n->membership.views;
   if (!n->members_changed && !new_record && n->members.self.role == role) {
     if (tick) departed_tick(n);

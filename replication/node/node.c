@@ -13,6 +13,8 @@
 #include "engine/core/daemon_hooks.h"
 #include "engine/core/options.h"
 #include "engine/encryption/encryption.h"
+#include "engine/role/history.h"
+#include "engine/role/withhold.h"
 #include "replication/archive/service.h"
 #include "replication/links/link_service.h"
 #include "replication/tls/tls.h"
@@ -438,6 +440,7 @@ static int open_node(const char *dir, const dw_options *opt, struct engine_confi
     repair_source_free(&source);
     return dw_fail_again(rc, &why);
   }
+  withhold_refuse_followers(e, engine_options(e)->archive && history_runs_on_copy(e)); /* see erasure_check_start */
   rc = finish_open(e, opt, &told, &e);
   if (rc == DW_OK) expect_former_followers(e);
   return rc ? rc : start_services(e, out);

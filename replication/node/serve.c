@@ -430,6 +430,8 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
   int rc = DW_OK;
   if (n->serve_blocked)
     rc = dw_fail(DW_STALE, "the upstream node's log is being replaced; reconnect shortly");
+  else if (withhold_refuses_followers(n->e))
+    rc = dw_fail(DW_STALE, "the upstream node runs on a copy, and is searching its archive; reconnect shortly");
   else if (!p->admitted && admitted(n, false) >= NODE_MAX_FOLLOWERS)
     rc = dw_fail(DW_NO_SPACE, "the limit of %u connected followers has been reached", NODE_MAX_FOLLOWERS);
   else if (!p->admitted && p->guest && admitted(n, true) >= MAX_GUESTS)

@@ -12,6 +12,7 @@ import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
 from disks import can_mount, small_disk, use_own_mounts
 from disks import fill as fill_disk
 from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
@@ -323,7 +324,7 @@ def an_erasure_is_disputed_if_the_age_of_the_data_is_unknown(primary, follower, 
     erase(primary, "trims the log")
     await_complete(primary)
     follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.status()["commit_lsn"])
-    assert follower.status()["bootstraps"] == 1
+    follower.await_status("a checkpoint", lambda status: status["bootstraps"])
     promote_copy(primary, follower)
     delete_disputed(erasure, follower)
 
@@ -367,8 +368,9 @@ def a_declaration_confirms_only_what_the_log_has_named(primary, clone):
     fill(clone.start("--archive", f"file://{clone.processes.dir}/tests"))
     erasure = erase(clone, "live")
     record = next(pathlib.Path("tests").glob(f"*/erasures/{erasure}")).relative_to("tests")
-    shutil.copy("tests" / record, "archive" / record)
-    dabbawal("declare-copy", primary.address)
+    with archive_away():  # so that the primary finds the record only after the declaration
+        shutil.copy("tests" / record, "away" / record)
+        dabbawal("declare-copy", primary.address)
     primary.await_log(f"erasures/{erasure}")
     with archive_away():  # so that the primary still has the record in memory
         ("away" / record).unlink()
@@ -401,11 +403,26 @@ def new_followers_of_a_suspended_copy_serve_no_keys(primary, follower, empty, wi
     for node in (empty, without_archive):
         node.await_status("the data", lambda status: status["applied_lsn"] and status["bootstraps"])
         says(node.ask("GET", "customer"), *SUSPENDED)
+    follower.freeze()
+    says(without_archive.restart().ask("GET", "customer"), *SUSPENDED)
+    follower.thaw()
     eventually("its own search", lambda: empty.ask("GET", "customer"), lambda reply: "An operator must decide" in reply)
     promote(follower)
     for node in (empty, without_archive):
         await_erased(node)
         assert node.call("GET", "other") == "stays"
+    follower.stop()
+    assert without_archive.restart().call("GET", "other") == "stays"
+
+
+def a_promoted_follower_without_an_archive_reports_the_erasure_that_it_may_lack(primary, follower):
+    recover_twice(primary)
+    follower.start("--primary", primary.listen).await_lsn("applied_lsn", 2)
+    follower.await_finding("keys-suspended")
+    primary.kill()
+    promote(follower)
+    follower.await_log("this new primary may serve erased keys")
+    assert follower.restart().call("GET", "live") == "stays"
 
 
 def a_restore_warns_of_the_erasure_of_a_known_clone(primary, clone):
@@ -449,12 +466,17 @@ def a_data_key_that_is_newer_than_the_copy_comes_from_the_archive(node):
     assert node.start().call("GET", "customer") is None
 
 
-def an_archive_that_hangs_does_not_block_a_promotion(primary, follower):
+@clock.controlled()
+def an_archive_that_hangs_does_not_block_a_promotion(primary, follower, other):
     older_follower(primary, follower)
     with socket.create_server((HOST, 0)) as silent:
         follower.env = {"AWS_ENDPOINT_URL": f"http://{HOST}:{silent.getsockname()[1]}", "no_proxy": "*",
                         "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
-        promote(follower.start("--primary", primary.listen, "--archive", "s3://bucket/hangs"))
+        with clock.slowed():  # the copy waits for its archive, and must send no data until then
+            follower.start("--primary", primary.listen, "--archive", "s3://bucket/hangs", wait=False)
+            await_("its port", lambda: "listening for followers" in follower.log()[follower.log_start:])
+            other.start("--primary", follower.listen).await_log("is searching its archive")
+        promote(follower.await_ready())
         follower.await_log("may serve erased keys until it can read its archive")
         assert follower.call("GET", "other") == "stays"
         follower.stop()
@@ -484,6 +506,7 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      an_operator_applies_the_erasure_of_an_earlier_recovery, a_full_disk_does_not_bring_erased_keys_back,
      a_declaration_confirms_only_what_the_log_has_named, a_new_follower_gets_no_checkpoint_during_a_dispute,
      new_followers_of_a_suspended_copy_serve_no_keys, a_restore_warns_of_the_erasure_of_a_known_clone,
+     a_promoted_follower_without_an_archive_reports_the_erasure_that_it_may_lack,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
      a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)

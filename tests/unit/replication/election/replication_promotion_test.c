@@ -108,6 +108,22 @@ START_TEST(a_failover_that_relies_on_a_copy_must_hear_all_voters) {
 }
 END_TEST
 
+START_TEST(a_copy_is_not_elected_if_the_voter_with_more_fails_during_the_fetch) {
+  struct promotion_config cfg = config(2, 1);
+  struct promotion_self self = self_at(5, 10);
+  cfg.min_term = 1;
+  self.is_copy = true;
+  promotion_start(&p, &cfg, &self, 0);
+  told(0, 2, 5, 10);
+  told(1, 3, 5, 11);
+  ck_assert_int_eq(promotion_next(&p), PROMOTION_FETCH);
+  promotion_fetched(&p, "closed the connection", &self, 1);
+  told(0, 2, 5, 10);
+  promotion_unreachable(&p, 1, "refused", 1);
+  failed(DW_NOT_ENOUGH_FOLLOWERS, "all voters must answer");
+}
+END_TEST
+
 /* Case 0 succeeds. In case 1 the candidate was not the last primary, and in case 2 a voter does not answer. */
 START_TEST(the_last_primary_needs_no_promises_from_empty_voters_if_all_others_promise) {
   struct promotion_config cfg = config(3, 1);
@@ -840,6 +856,7 @@ int main(void) {
   TCase *t = tcase_create("machine");
   tcase_set_timeout(t, 120);
   tcase_add_loop_test(t, a_failover_that_relies_on_a_copy_must_hear_all_voters, 0, 6);
+  tcase_add_test(t, a_copy_is_not_elected_if_the_voter_with_more_fails_during_the_fetch);
   tcase_add_test(t, promises_are_counted_with_what_is_known_by_then);
   tcase_add_test(t, so_many_promises_are_needed_that_every_ack_quorum_is_met);
   tcase_add_test(t, promises_are_collected_and_the_epoch_begins);
