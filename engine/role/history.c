@@ -138,7 +138,7 @@ void history_caught_up(dw_engine *e, uint64_t as_of_ns) {
 
 void history_epoch_begun(dw_engine *e, dw_history_gap gap) {
   if (history_unverified(e)) end_unverified(e);
-  withhold_leave_upstream(e);
+  withhold_note_own_epoch(e);
   if (gap)
     engine_log(e, DW_LOG_WARN,
                "after %s, this cluster may lack writes that were confirmed after LSN %llu. It does not decide "
@@ -166,8 +166,10 @@ int dw_declare_copy(dw_engine *e) {
   engine_lock(e);
   const bool writes = is_primary(e) && !e->tenure.fenced;
   engine_unlock(e);
-  if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK)
+  if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK) {
     e->history.declared_epoch = history_gap_epoch(e);
+    withhold_end_upstream(e);
+  }
   engine_call_end(e, call);
   return rc;
 }

@@ -15,7 +15,7 @@
 #define FILE_NAME "WITHHELD"      /* one line: the LSN, and the reason for an operator */
 #define UPSTREAM_FILE "SUSPENDED" /* exists while the upstream node causes a suspension */
 #define FILE_MAX_BYTES 4096u
-#define BY_UPSTREAM "the node that it follows lacks an erasure; see that node's log"
+#define BY_UPSTREAM "its data comes from a node that lacked an erasure; see the primary's log"
 #define SUSPENDED UINT64_MAX /* in place of the LSN, so that a read needs only one test */
 
 /* Returns 0 unless the data is withheld. */
@@ -136,13 +136,23 @@ void withhold_note_upstream(dw_engine *e, bool is_suspended) {
   set_upstream_and_unlock(e, resumed_ns);
 }
 
-void withhold_leave_upstream(dw_engine *e) {
+void withhold_end_upstream(dw_engine *e) {
   engine_lock(e);
-  if (e->tenure.upstream_resumed_ns && !e->tenure.own_suspension)
-    engine_log(e, DW_LOG_ERROR,
-               "this new primary may serve erased keys: the node that it followed lacked an erasure, and this node has "
-               "found none that it can apply. Run 'dabbawal doctor --compliance', and erase the keys again");
   set_upstream_and_unlock(e, 0);
+}
+
+/* A node with a suspension of its own has found the erasure, and deals with it. */
+void withhold_note_own_epoch(dw_engine *e) {
+  engine_lock(e);
+  const bool stays = e->tenure.upstream_resumed_ns && !e->tenure.own_suspension;
+  if (stays) {
+    e->tenure.upstream_resumed_lsn = UINT64_MAX;
+    engine_log(e, DW_LOG_ERROR,
+               "this primary may have erased keys: the node that it followed lacked an erasure, which this node has "
+               "not found. Switch over to a node that has the cluster's --archive. Or run 'dabbawal declare-copy "
+               "HOST:PORT' on this node to serve the keys, and erase them again");
+  }
+  set_upstream_and_unlock(e, stays ? UINT64_MAX : 0);
 }
 
 /* The first LSN stays the goal, so that a follower that lags resumes too. */
@@ -166,7 +176,7 @@ static int load_suspension(dw_engine *e) {
   e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
   update_suspension(e);
   engine_unlock(e);
-  if (is_primary(e)) withhold_leave_upstream(e);
+  if (is_primary(e)) withhold_note_own_epoch(e);
   return rc;
 }
 

@@ -88,6 +88,7 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
                "this node was started from older data, so it has applied %zu erasures from its archive again. %" PRIu64
                " of their keys stay, because they were written since",
                count, kept);
+    withhold_end_upstream(e);
   } else if (rc == DW_NOT_FOUND) { /* no further attempt would change that */
     lost->beyond_log += count;
   } else if (rc != DW_CLOSED && !c->has_logged_failure) {

@@ -16,7 +16,7 @@ import clock
 from disks import can_mount, small_disk, use_own_mounts
 from disks import fill as fill_disk
 from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
-from nodes import HOST, Refused, await_settled, dabbawal, faked_clock, patiently, tool
+from nodes import HOST, Refused, await_settled, dabbawal, faked_clock, patiently, peers, tool
 from processes import await_, eventually
 from scenes import play, says
 from shard_cli import LOW, shard
@@ -415,14 +415,35 @@ def new_followers_of_a_suspended_copy_serve_no_keys(primary, follower, empty, wi
     assert without_archive.restart().call("GET", "other") == "stays"
 
 
-def a_promoted_follower_without_an_archive_reports_the_erasure_that_it_may_lack(primary, follower):
+def promote_without_archive(primary, follower):
+    """It must stay suspended, also after a restart."""
     recover_twice(primary)
     follower.start("--primary", primary.listen).await_lsn("applied_lsn", 2)
     follower.await_finding("keys-suspended")
     primary.kill()
     promote(follower)
-    follower.await_log("this new primary may serve erased keys")
-    assert follower.restart().call("GET", "live") == "stays"
+    follower.await_log("Switch over to a node that has the cluster's --archive")
+    says(follower.ask("GET", "customer"), *SUSPENDED)
+    says(follower.restart().ask("GET", "customer"), *SUSPENDED)
+
+
+def a_primary_without_an_archive_serves_once_the_operator_says_so(primary, follower):
+    promote_without_archive(primary, follower)
+    dabbawal("declare-copy", follower.address)
+    assert follower.call("GET", "live") == follower.restart().call("GET", "live") == "stays"
+
+
+def a_primary_without_an_archive_can_hand_the_erasure_over(primary, follower):
+    promote_without_archive(primary, follower)
+    follower.restart(*peers(primary, follower), "--primary", primary.listen)
+    primary.role = "follower"
+    primary.start(*archive_flags(primary), *peers(primary, follower), "--primary", follower.listen, "--auto-rejoin")
+    follower.await_followers(1)
+    dabbawal("switchover", follower.address, primary.address, *patiently(primary))
+    primary.await_finding("keys-suspended")
+    dabbawal("declare-copy", primary.address)
+    for node in (primary, follower):
+        await_erased(node)
 
 
 def a_restore_warns_of_the_erasure_of_a_known_clone(primary, clone):
@@ -506,7 +527,7 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      an_operator_applies_the_erasure_of_an_earlier_recovery, a_full_disk_does_not_bring_erased_keys_back,
      a_declaration_confirms_only_what_the_log_has_named, a_new_follower_gets_no_checkpoint_during_a_dispute,
      new_followers_of_a_suspended_copy_serve_no_keys, a_restore_warns_of_the_erasure_of_a_known_clone,
-     a_promoted_follower_without_an_archive_reports_the_erasure_that_it_may_lack,
+     a_primary_without_an_archive_serves_once_the_operator_says_so, a_primary_without_an_archive_can_hand_the_erasure_over,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
      a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)
