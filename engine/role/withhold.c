@@ -115,7 +115,7 @@ void withhold_resume(dw_engine *e) {
 }
 
 /* Sets upstream_resumed_ns, and releases the engine's mutex. The file is deleted or written afterwards. */
-static void set_upstream_and_unlock(dw_engine *e, uint64_t resumed_ns) {
+RELEASES_MU static void set_upstream_and_unlock(dw_engine *e, uint64_t resumed_ns) {
   const bool changes_file = !resumed_ns != !e->tenure.upstream_resumed_ns;
   e->tenure.upstream_resumed_ns = resumed_ns;
   update_suspension(e);

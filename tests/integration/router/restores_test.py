@@ -86,6 +86,7 @@ def the_earlier_epoch_has_the_lease(processes):
     shutil.move("saved", first.dir)
     etcd.start()
     first.start()
+    second.start()  # the copy is elected only once this node has said that it is empty
     c.send("INCR n").expect(":1")
 
 
