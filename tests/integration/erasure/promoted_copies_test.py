@@ -70,7 +70,9 @@ def older_follower(primary, follower, *commands):
     """Leaves both stopped, and the follower with a declared copy from before the erasure of the prefix `customer`."""
     flags = archive_flags(primary)
     primary.start("--node-id", 1, *flags).pipeline(("MSET", "customer", SECRET, "other", "stays"), *commands)
-    follower.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    follower.start("--primary", primary.listen, *flags)
+    primary.await_followers(1, counting=False)
+    follower.await_lsn("applied_lsn", primary.set("other", "stays"))  # its log must show the age of its data
     follower.await_archived(primary.status()["commit_lsn"])
     shutil.copytree(follower.stop().dir, f"copy-{follower.name}")
     follower.start()
