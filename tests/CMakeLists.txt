@@ -276,7 +276,7 @@ endforeach()
 
 # What the scripts in integration/, clients/ and operations/ start or load.
 add_custom_target(dw_script_programs)
-foreach(target dabbawal dabbawal-primary dabbawal-follower dabbawal-router dabbawal_shared dabbawal_server dwslow dwstuck dwhang dwclock)
+foreach(target dabbawal dabbawal-primary dabbawal-follower dabbawal-router dabbawal_shared dabbawal_server dwslow dwstuck dwhang dwclock dwstalls)
   if(TARGET ${target})
     add_dependencies(dw_script_programs ${target})
   endif()

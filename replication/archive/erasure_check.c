@@ -288,9 +288,12 @@ void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bu
 
 int erasure_check_start(struct erasure_check *c) {
   dw_engine *e = c->engine;
-  const bool is_due = c->checks_opening, is_copy = history_runs_on_copy(e);
+  const bool is_copy = history_runs_on_copy(e);
+  pthread_mutex_lock(&c->mu);
+  request_if_due(c, c->checks_opening); /* first, or the thread would find nothing to do, and admit followers */
+  pthread_mutex_unlock(&c->mu);
   const int rc = service_start(&c->thread, run, c, "dw-erasures");
-  if (rc == DW_OK) await_search(c, is_due, OPENING_SEARCH_NS, is_copy);
+  if (rc == DW_OK) await_search(c, false, OPENING_SEARCH_NS, is_copy);
   c->is_opening = false;
   withhold_refuse_followers(e, false);
   return rc;

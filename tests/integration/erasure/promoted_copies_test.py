@@ -16,9 +16,9 @@ import clock
 from disks import can_mount, small_disk, use_own_mounts
 from disks import fill as fill_disk
 from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
-from nodes import HOST, Refused, await_settled, dabbawal, faked_clock, patiently, peers, tool
+from nodes import HOST, Refused, await_settled, dabbawal, faked_clock, patiently, peers, preloaded, tool
 from processes import await_, eventually
-from scenes import play, says
+from scenes import BUILD, play, says
 from shard_cli import LOW, shard
 from shard_cluster import Shards
 
@@ -494,7 +494,8 @@ def an_archive_that_hangs_does_not_block_a_promotion(primary, follower, other):
     older_follower(primary, follower)
     with socket.create_server((HOST, 0)) as silent:
         follower.env = {"AWS_ENDPOINT_URL": f"http://{HOST}:{silent.getsockname()[1]}", "no_proxy": "*",
-                        "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+                        "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
+                        **preloaded(f"{BUILD}/tests/libdwstalls.so"), "DW_STALL_MS": "300"}  # each new thread runs before its creator goes on
         with clock.slowed():  # the copy waits for its archive, and must send no data until then
             follower.start("--primary", primary.listen, "--archive", "s3://bucket/hangs", wait=False)
             await_("its port", lambda: "listening for followers" in follower.log()[follower.log_start:])
