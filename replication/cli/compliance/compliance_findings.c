@@ -293,7 +293,8 @@ static void check_lost_erasures(struct review *r, const cJSON *archive) {
                    count > 1 ? "s" : "", field_text(archive, "url"));
   sentences_add(f->advice,
                 "A failover or a start from an old copy causes this. %s. This command shows the remaining erasures",
-                certain ? "Find the requests in your own records by their ids, and erase the keys again"
+                certain ? "Find the requests in your own records by their ids, and erase the keys again. One that is "
+                          "not in your records may belong to a copy for tests that shares the archive, so keep its keys"
                         : "Later erasures may have repeated them, so check that in your own records");
   FIX(r, f, "erasure", "list", r->primary);
 }
