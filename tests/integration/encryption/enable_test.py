@@ -76,16 +76,19 @@ def a_late_answer_does_not_undo_the_report_of_a_follower(primary, follower):
     """A primary asks its peers on separate connections, so an answer can arrive after a newer report in the stream."""
     class Relay(DelayingRelay):
         def copy(self, source, target):
+            sources.add(source)
             super().copy(source, target)
+            sources.remove(source)
             if source is self.muted:
                 taken.set()  # the primary has closed the connection
 
-    key, relay, taken = new_key(), Relay(follower, follower.listen), threading.Event()
+    key, sources, relay, taken = new_key(), set(), Relay(follower, follower.listen), threading.Event()
     follower.follows = primary
     primary.start().set("k", "v")
     follower.start(key)
     primary.restart(key, "--peers", f"{primary.peer},{relay.address}").await_followers(1)
     primary.stop()
+    await_("its connections to end", lambda: not sources)
     relay.mute_from(b"\0")
     primary.start().await_followers(1)
     relay.await_held()

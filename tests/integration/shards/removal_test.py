@@ -77,16 +77,24 @@ def the_command_names_what_holds_the_purge_up(processes):
     dead.kill()
     await_reason(b, a, f"its primary {primary.address} is waiting for the consumer search")
     command = processes.run("remove", "dabbawal", "shard", "remove", b.addresses, "a", "--timeout", "1h")
-    log = pathlib.Path("remove.log")
-    await_("a line of progress", lambda: clock.skip(1) or "the consumer search" in log.read_text())
-    checks = count_checks(primary)
-    await_("more checks, with time for more lines", lambda: clock.skip(1) or count_checks(primary) > checks + 3)
+    log, checks = pathlib.Path("remove.log"), count_checks(primary)
+
+    def skip_after_check():
+        """Skipping at each poll would let a request of the command time out if a node is slow."""
+        nonlocal checks
+        former, checks = checks, count_checks(primary)
+        if checks > former:
+            clock.skip(1)
+
+    await_("a line of progress", lambda: skip_after_check() or "the consumer search" in log.read_text())
+    enough = count_checks(primary) + 4
+    await_("more checks, with time for more lines", lambda: skip_after_check() or checks >= enough)
     dabbawal("consumer", "remove", primary.resp, "search")
-    await_("the next line", lambda: clock.skip(1) or f"({dead.peer}), which still needs" in log.read_text())
+    await_("the next line", lambda: skip_after_check() or f"({dead.peer}), which still needs" in log.read_text())
     assert log.read_text().count("the consumer search") == 1, log.read_text()
 
     dabbawal("member", "remove", primary.resp, dead.peer)
-    await_("the end of the command", lambda: clock.skip(0.3) or command.poll() is not None)
+    await_("the end of the command", lambda: skip_after_check() or command.poll() is not None)
     says(log.read_text(), "not purged: node", f"({dead.peer}) was removed")
     assert command.returncode == 1 and SUCCESS not in log.read_text() and "this node" not in log.read_text(), log.read_text()
 
@@ -156,7 +164,7 @@ def a_shard_returns_after_its_removal_by_force(processes):
     join_again()
     return_after_removal()
     says(remove(b, a, code=1), "still has the keys of slots", "destroy their disks")
-    says(a.ask("DW.SHARD", "REMOVE"), "still has keys")
+    says(eventually("a to learn of its removal", lambda: a.ask("DW.SHARD", "REMOVE"), lambda reply: "still owns" not in reply), "still has keys")
     dabbawal("shard", "leave", a.addresses, "--force")
     assert a.call("GET", KEY) == secret["value"]
     says(remove(b, a, code=1), "is no longer this shard")
