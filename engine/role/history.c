@@ -53,8 +53,7 @@ bool history_unverified(dw_engine *e) {
 }
 
 bool history_runs_on_copy(dw_engine *e) {
-  struct epoch_record last;
-  return history_unverified(e) || (engine_last_epochs(e, &last, 1) && last.gap == DW_GAP_COPY);
+  return history_unverified(e) || history_last_copy(e).epoch;
 }
 
 bool history_may_lack_writes(dw_engine *e) {

@@ -32,7 +32,7 @@ dw_history_gap history_gap_before(dw_engine *, uint64_t *epoch);
 struct epoch_record history_last_copy(dw_engine *);
 bool history_unverified(dw_engine *);          /* takes no lock */
 uint64_t history_gap_epoch(const dw_engine *); /* as in dw_history; takes no lock */
-/* True if the node is unverified, or if its last epoch has begun on a copy. */
+/* True if the node is unverified, or if any of its epochs has begun on a copy. */
 bool history_runs_on_copy(dw_engine *);
 /* True if the node is unverified, or began the last epoch of its log in a directory that has since been replaced. */
 bool history_may_lack_writes(dw_engine *);

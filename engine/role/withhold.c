@@ -101,9 +101,20 @@ static void update_suspension(dw_engine *e) {
     engine_log(e, DW_LOG_INFO, "this node serves its keys again");
 }
 
+/* A primary with a suspension of its own is still dealing with the erasure. Requires the engine's mutex. */
+static void advise_if_left_suspended(dw_engine *e) {
+  if (e->tenure.upstream_resumed_ns && !e->tenure.own_suspension)
+    engine_log(e, DW_LOG_ERROR,
+               "this primary may have erased keys: the node that it followed lacked an erasure, which this node has "
+               "not found. Switch over to a node that has the cluster's --archive. Or run 'dabbawal declare-copy "
+               "HOST:PORT' on this node to serve the keys, and erase them again");
+}
+
 void withhold_suspend(dw_engine *e, const char *why) {
   engine_lock(e);
+  const bool had_own = e->tenure.own_suspension;
   e->tenure.own_suspension = why;
+  if (had_own && is_primary(e)) advise_if_left_suspended(e);
   update_suspension(e);
   engine_unlock(e);
   withhold_refuse_followers(e, false); /* they learn of the suspension now */
@@ -141,29 +152,22 @@ void withhold_end_upstream(dw_engine *e) {
   set_upstream_and_unlock(e, 0);
 }
 
-/* A node with a suspension of its own has found the erasure, and deals with it. */
 void withhold_note_own_epoch(dw_engine *e) {
   engine_lock(e);
-  const bool stays = e->tenure.upstream_resumed_ns && !e->tenure.own_suspension;
-  if (stays) {
-    e->tenure.upstream_resumed_lsn = UINT64_MAX;
-    engine_log(e, DW_LOG_ERROR,
-               "this primary may have erased keys: the node that it followed lacked an erasure, which this node has "
-               "not found. Switch over to a node that has the cluster's --archive. Or run 'dabbawal declare-copy "
-               "HOST:PORT' on this node to serve the keys, and erase them again");
-  }
-  set_upstream_and_unlock(e, stays ? UINT64_MAX : 0);
+  if (e->tenure.upstream_resumed_ns) e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
+  advise_if_left_suspended(e);
+  engine_unlock(e);
 }
 
-/* The first LSN stays the goal, so that a follower that lags resumes too. */
+/* The first LSN stays the goal, so that a follower that lags resumes too. The erasure must be on the disk before the
+ * file is deleted. */
 static void resume_after_upstream(dw_engine *e, dw_lsn commit_lsn, uint64_t as_of_ns) {
   engine_lock(e);
-  uint64_t resumed_ns = e->tenure.upstream_resumed_ns;
-  if (as_of_ns >= resumed_ns) {
-    e->tenure.upstream_resumed_lsn = least(e->tenure.upstream_resumed_lsn, commit_lsn);
-    if (e->applied_lsn >= e->tenure.upstream_resumed_lsn) resumed_ns = 0;
-  }
-  set_upstream_and_unlock(e, resumed_ns);
+  const bool has_resumed = e->tenure.upstream_resumed_ns && as_of_ns >= e->tenure.upstream_resumed_ns;
+  if (has_resumed) e->tenure.upstream_resumed_lsn = least(e->tenure.upstream_resumed_lsn, commit_lsn);
+  const bool has_caught_up = has_resumed && e->applied_lsn >= e->tenure.upstream_resumed_lsn;
+  engine_unlock(e);
+  if (has_caught_up && engine_replica_sync(e, NULL) == DW_OK) withhold_end_upstream(e);
 }
 
 static int load_suspension(dw_engine *e) {

@@ -42,9 +42,8 @@ int withhold_check_role(const dw_engine *); /* the same, but a suspension does n
 /* The same for a read in a namespace. System records stay readable, so that an operator can log in and act. */
 int withhold_check_read(const dw_engine *, uint8_t ns);
 /* Reports whether the upstream node has NODE_KEYS_SUSPENDED. This follower resumes once it has applied what the primary
- * has committed after that has ended. If it becomes the primary first, and has no suspension of its own, it waits for
- * withhold_end_upstream. DIR/SUSPENDED keeps this state over a restart, so these three calls block if they change it.
- */
+ * has committed after that has ended. If it becomes the primary first, it waits for withhold_end_upstream.
+ * DIR/SUSPENDED keeps this state over a restart, so a call blocks if it begins or ends it. */
 void withhold_note_upstream(dw_engine *, bool is_suspended);
 void withhold_note_own_epoch(dw_engine *); /* this node has begun an epoch */
 void withhold_end_upstream(dw_engine *);

@@ -74,13 +74,18 @@ static void log_unread_archive(dw_engine *e) {
   engine_log(e, DW_LOG_WARN, "this node runs on a copy, and may serve erased keys until it can read its archive");
 }
 
+static void suspend_for_erasure(struct erasure_check *c, const char *why, bool refuses_checkpoints) {
+  c->has_found_erasure = true;
+  withhold_refuse_checkpoints(c->engine, refuses_checkpoints);
+  withhold_suspend(c->engine, why);
+}
+
 /* Returns false if it must be tried again. */
 static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
   uint64_t kept = 0;
   const size_t count = erasure_set_count(&lost->set);
-  withhold_refuse_checkpoints(e, !c->has_logged_failure); /* the commit may need a new follower */
-  withhold_suspend(e, APPLYING);
+  suspend_for_erasure(c, APPLYING, !c->has_logged_failure); /* the commit may need a new follower */
   const int rc = erasures_apply_lost(e, &lost->set, &lost->start, &kept);
   const struct dw_message why = dw_error_keep();
   if (rc == DW_OK) {
@@ -129,8 +134,7 @@ static bool awaits_operator(struct erasure_check *c, const struct lost_at_start 
   if (!erasure_set_count(&lost->set) || (!lost->is_disputed && !erasure_set_count(&c->asked))) return false;
   const bool has_new = ask_operator(c, &lost->set);
   if (!has_new && engine_is_primary(e) && c->declared_epoch > c->asked_epoch) return false;
-  withhold_refuse_checkpoints(e, !c->start.is_copy); /* a copy may need other nodes for its election */
-  withhold_suspend(e, DISPUTED);
+  suspend_for_erasure(c, DISPUTED, !c->start.is_copy); /* a copy may need other nodes for its election */
   return true;
 }
 
@@ -156,7 +160,7 @@ static bool may_be_unapplied(struct erasure_check *c) {
 
 /* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
  * has logged its epoch, so they are read first. */
-static uint64_t act(struct erasure_check *c) {
+static uint64_t act(struct erasure_check *c, bool has_searched) {
   dw_engine *e = c->engine;
   struct lost_at_start lost = {0};
   const bool is_candidate = c->is_candidate, is_copy = is_candidate || history_unverified(e);
@@ -171,11 +175,10 @@ static uint64_t act(struct erasure_check *c) {
     again_ns = POLL_NS;
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
+    /* An archive that has never shown an erasure may not be the one that the former upstream node has searched. */
+    if (has_searched && c->has_found_erasure) withhold_end_upstream(e);
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
-    if (!awaits_operator(c, &lost)) {
-      withhold_refuse_checkpoints(e, false);
-      withhold_suspend(e, APPLYING);
-    }
+    if (!awaits_operator(c, &lost)) suspend_for_erasure(c, APPLYING, false);
     again_ns = RETRY_NS;
   }
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
@@ -225,8 +228,9 @@ static void run(void *arg) {
     const bool is_disputed = erasure_set_count(&c->asked); /* the operator may delete a record */
     if ((c->searched < request || is_disputed) && search(c) == DW_OK) c->searched = request;
     set_phase(c, CHECK_ACTING);
-    if (c->searched < request && !c->missing.len && withhold_is_suspended(c->engine)) log_unread_archive(c->engine);
-    again_ns = act(c);
+    const bool may_resume_unread = c->searched < request && !c->missing.len && withhold_is_suspended(c->engine);
+    again_ns = act(c, c->searched == request);
+    if (may_resume_unread && !withhold_is_suspended(c->engine)) log_unread_archive(c->engine);
     if (c->searched < request) again_ns = RETRY_NS;
     pthread_mutex_lock(&c->mu);
     c->phase = CHECK_IDLE;
@@ -266,7 +270,7 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
     if (env_mono_ns(env) >= until_ns) break;
     env_cond_wait(env, &c->changed, &c->mu, until_ns);
   }
-  if (is_copy && c->tried < request && c->phase == CHECK_READING) {
+  if (is_copy && c->tried < request && (c->phase == CHECK_READING || c->phase == CHECK_ACTING)) {
     withhold_refuse_checkpoints(c->engine, true);
     withhold_suspend(c->engine, SEARCHING);
   } else if (is_copy && (c->tried < request || c->has_failed) && !withhold_is_suspended(c->engine)) {

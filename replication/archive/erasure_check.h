@@ -27,6 +27,7 @@ struct erasure_check {
   struct buf missing;       /* what the last search has found, until nothing is left to do */
   uint64_t searched;        /* the last request that a search has answered */
   bool checks_opening;      /* it opened as the primary, and has not yet acted on a search */
+  bool has_found_erasure;   /* the node has suspended its keys for a record in this archive */
   bool has_logged_failure;  /* the last attempt to apply erasures has failed */
   dw_lsn resume_lsn;        /* the suspension ends when this is applied; 0 if that is not known yet */
   struct erasure_set asked; /* those that the log has named to the operator, while a dispute is open; sorted by id */

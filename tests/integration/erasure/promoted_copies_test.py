@@ -3,9 +3,12 @@
 
 import concurrent.futures
 import contextlib
+import fcntl
 import itertools
 import pathlib
+import re
 import shutil
+import signal
 import socket
 import sys
 import threading
@@ -63,7 +66,29 @@ def archive_away(name="archive"):
     pathlib.Path(name).rename("away")
     pathlib.Path(name).mkdir()
     yield
-    pathlib.Path("away").rename(name)
+
+    def is_back():
+        shutil.rmtree(name, ignore_errors=True)  # an upload that had already begun may add files
+        with contextlib.suppress(OSError):
+            return pathlib.Path("away").rename(name)
+    await_("the archive to return", is_back)
+
+
+def await_record(erasure, archive="archive"):
+    """Returns its path. The reply to an erasure that is in doubt does not wait for it."""
+    return await_("the record", lambda: next(pathlib.Path(archive).glob(f"*/erasures/{erasure}"), None))
+
+
+@contextlib.contextmanager
+def slow_record(erasure):
+    """Yields the open record. A file lease makes the nodes wait when they open it."""
+    signal.signal(signal.SIGIO, signal.SIG_IGN)
+    with await_record(erasure).open("r+b") as file:
+        def has_lease():
+            with contextlib.suppress(BlockingIOError):  # a node is reading it
+                return fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK) == 0
+        await_("the lease", has_lease)
+        yield file
 
 
 def older_follower(primary, follower, *commands):
@@ -78,7 +103,7 @@ def older_follower(primary, follower, *commands):
     follower.start()
     primary.await_followers(1, counting=False)
     primary.ask("DW.ABORT", HELD)
-    erase(primary, "--prefix", "customer")
+    await_record(erase(primary, "--prefix", "customer"))
     primary.kill()
     roll_back([follower])
     return follower
@@ -92,8 +117,7 @@ def cluster_with_an_erasure(processes):
         node.await_archived(cluster.primary.status()["commit_lsn"])
     copy_all(cluster.nodes)
     fill(await_settled(start_all(cluster.nodes)))
-    erasure = erase(cluster.primary, "--prefix", "customer")
-    await_("the record", lambda: any(pathlib.Path("archive-a").glob(f"*/erasures/{erasure}")))
+    await_record(erase(cluster.primary, "--prefix", "customer"), "archive-a")
     roll_back(cluster.nodes)
     return cluster
 
@@ -154,7 +178,7 @@ def a_vote_of_a_copy_makes_the_candidate_search_first(processes):
     candidate.stop()
     voter.start()
     primary.await_followers(1)
-    erase(primary, "customer")
+    await_record(erase(primary, "customer"), "archive-a")
     primary.kill()
     roll_back([voter])
     start_all([voter, candidate])
@@ -292,7 +316,7 @@ def delete_disputed(erasure, primary, *followers):
     for node in (primary, *followers):
         node.await_finding("keys-suspended")
         eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: "An operator must decide" in str(reply))
-    next(pathlib.Path("archive").glob(f"*/erasures/{erasure}")).unlink()
+    await_record(erasure).unlink()
     for node in (primary, *followers):
         eventually("the key", lambda node=node: node.ask("GET", "customer"), lambda reply: reply == SECRET)
     assert erasure not in str(erasures(primary))
@@ -369,7 +393,7 @@ def a_declaration_confirms_only_what_the_log_has_named(primary, clone):
     pathlib.Path(clone.dir, "PLACE").unlink()
     fill(clone.start("--archive", f"file://{clone.processes.dir}/tests"))
     erasure = erase(clone, "live")
-    record = next(pathlib.Path("tests").glob(f"*/erasures/{erasure}")).relative_to("tests")
+    record = await_record(erasure, "tests").relative_to("tests")
     with archive_away():  # so that the primary finds the record only after the declaration
         shutil.copy("tests" / record, "away" / record)
         dabbawal("declare-copy", primary.address)
@@ -415,6 +439,44 @@ def new_followers_of_a_suspended_copy_serve_no_keys(primary, follower, empty, wi
         assert node.call("GET", "other") == "stays"
     follower.stop()
     assert without_archive.restart().call("GET", "other") == "stays"
+
+
+def a_restart_of_a_suspended_primary_does_not_release_its_followers(primary, follower):
+    erasure = recover_twice(primary)
+    follower.start("--primary", primary.listen).await_lsn("applied_lsn", 2)
+    follower.await_finding("keys-suspended")
+    primary.stop()
+    with slow_record(erasure):
+        primary.start(wait=False)
+        await_("the refusal", lambda: "is searching its archive" in follower.log() or follower.ask("GET", "customer") == SECRET)
+        says(follower.ask("GET", "customer"), *SUSPENDED)
+    dabbawal("declare-copy", primary.await_ready().address)
+    await_erased(follower)
+
+
+def a_follower_that_has_seen_the_dispute_end_serves_once_it_is_promoted(primary, follower):
+    """The primary fails before it can tell the follower that it serves its keys again."""
+    erasure = recover_twice(primary)
+    follower.start("--primary", primary.listen, *archive_flags(primary)).await_log(f"erasures/{erasure}")
+    primary.kill()
+    await_record(erasure).unlink()
+    eventually("the end of the dispute", lambda: follower.ask("GET", "customer"), lambda reply: "its data comes from a node" in reply)
+    promote(follower)
+    await_("the key", lambda: follower.ask("GET", "customer") == SECRET)
+
+
+def a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension(primary, follower):
+    with slow_record(recover_twice(primary)) as record:
+        follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", 2)
+        follower.await_finding("keys-suspended")
+        primary.kill()
+        await_("its search", lambda: re.search(rf"BREAKER +\w+ +{follower.process.pid} ", pathlib.Path("/proc/locks").read_text()))
+        dabbawal("declare-copy", follower.address)
+        promote(follower)
+        says(follower.ask("GET", "customer"), "is still reading the erasures")
+        record.truncate(10)
+    says(eventually("the end of the search", lambda: follower.ask("GET", "customer"), lambda reply: "still reading" not in reply), *SUSPENDED)
+    follower.await_log("Switch over to a node that has the cluster's --archive")
 
 
 def promote_without_archive(primary, follower):
@@ -531,6 +593,8 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      a_declaration_confirms_only_what_the_log_has_named, a_new_follower_gets_no_checkpoint_during_a_dispute,
      new_followers_of_a_suspended_copy_serve_no_keys, a_restore_warns_of_the_erasure_of_a_known_clone,
      a_primary_without_an_archive_serves_once_the_operator_says_so, a_primary_without_an_archive_can_hand_the_erasure_over,
+     a_restart_of_a_suspended_primary_does_not_release_its_followers, a_follower_that_has_seen_the_dispute_end_serves_once_it_is_promoted,
+     a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
      a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)
