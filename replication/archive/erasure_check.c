@@ -176,7 +176,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
     /* An archive that has never shown an erasure may not be the one that the former upstream node has searched. */
-    if (has_searched && c->has_found_erasure) withhold_end_upstream(e);
+    if (has_searched && c->has_found_erasure && !lost.beyond_log && !lost.doubtful[0]) withhold_end_upstream(e);
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
     if (!awaits_operator(c, &lost)) suspend_for_erasure(c, APPLYING, false);
     again_ns = RETRY_NS;
@@ -188,6 +188,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   buf_free(&c->asked.bytes);
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
   withhold_resume(e);
+  if (!withhold_is_suspended(e)) c->has_found_erasure = false;
   return 0;
 }
 
@@ -318,7 +319,7 @@ void erasure_check_after_promotion(struct erasure_check *c) {
   pthread_mutex_lock(&c->mu);
   if (c->is_candidate) c->gap_epoch = history_gap_epoch(c->engine); /* this gap has had its search */
   c->is_candidate = false;
-  request_if_due(c, false);
+  request_if_due(c, withhold_is_suspended(c->engine)); /* its upstream node may have found a newer erasure */
   pthread_mutex_unlock(&c->mu);
   service_wake(&c->thread);
 }

@@ -465,9 +465,27 @@ def a_follower_that_has_seen_the_dispute_end_serves_once_it_is_promoted(primary,
     await_("the key", lambda: follower.ask("GET", "customer") == SECRET)
 
 
+def an_earlier_dispute_does_not_end_a_later_suspension(primary, follower):
+    """Neither the primary's restart nor the switchover records a gap, which would make the follower search again."""
+    erasure = recover_twice(primary)
+    record, flags = await_record(erasure), (*archive_flags(primary), *peers(primary, follower))
+    content = record.read_bytes()
+    primary.restart(*flags)
+    follower.start("--primary", primary.listen, *flags)
+    delete_disputed(erasure, primary, follower)
+    record.write_bytes(content)
+    primary.restart().await_followers(1)
+    follower.await_finding("keys-suspended")
+    dabbawal("switchover", primary.address, follower.address, *patiently(follower))
+    says(eventually("its search", lambda: follower.ask("GET", "customer"), lambda reply: "comes from a node" not in reply), "An operator must decide")
+
+
 def a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension(primary, follower):
     with slow_record(recover_twice(primary)) as record:
-        follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", 2)
+        primary.freeze()  # the follower would not finish its start if its search began before that
+        follower.start("--primary", primary.listen, *archive_flags(primary))
+        primary.thaw()
+        follower.await_lsn("applied_lsn", 2)
         follower.await_finding("keys-suspended")
         primary.kill()
         await_("its search", lambda: re.search(rf"BREAKER +\w+ +{follower.process.pid} ", pathlib.Path("/proc/locks").read_text()))
@@ -594,7 +612,7 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      new_followers_of_a_suspended_copy_serve_no_keys, a_restore_warns_of_the_erasure_of_a_known_clone,
      a_primary_without_an_archive_serves_once_the_operator_says_so, a_primary_without_an_archive_can_hand_the_erasure_over,
      a_restart_of_a_suspended_primary_does_not_release_its_followers, a_follower_that_has_seen_the_dispute_end_serves_once_it_is_promoted,
-     a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension,
+     a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension, an_earlier_dispute_does_not_end_a_later_suspension,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
      a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)
