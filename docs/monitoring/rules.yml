@@ -152,7 +152,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} runs on older data, and serves no keys until a lost erasure is applied again."
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} runs on older data, and serves no keys until it has found and applied its missing erasures."
           action: Make sure that the cluster has a primary with the same archive, and read that node's log.
           runbook: docs/operations/security/erasure.md#a-start-from-older-data
 

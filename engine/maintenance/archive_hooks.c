@@ -159,13 +159,14 @@ void *engine_archiver(dw_engine *e) {
   return e->archiving.archiver;
 }
 
+/* For a node that runs without an archive, any archive counts. */
 int engine_archive_met(dw_engine *e, bool *yes) {
   char path[4096];
   uint8_t *url;
   size_t n;
   snprintf(path, sizeof path, "%s/" MET_FILE, e->dir);
   int rc = e->env->ops->exists(e->env, path, yes);
-  if (rc || !*yes || (rc = env_read_file(e->env, path, MET_MAX_BYTES, &url, &n))) return rc;
+  if (rc || !*yes || !e->opt.archive || (rc = env_read_file(e->env, path, MET_MAX_BYTES, &url, &n))) return rc;
   *yes = n == strlen(e->opt.archive) && memcmp(url, e->opt.archive, n) == 0;
   free(url);
   return DW_OK;

@@ -136,6 +136,7 @@ void history_caught_up(dw_engine *e, uint64_t as_of_ns) {
 }
 
 void history_epoch_begun(dw_engine *e, dw_history_gap gap) {
+  if (gap == DW_GAP_COPY) withhold_note_copy(e); /* first, so that one of the two files exists after a crash */
   if (history_unverified(e)) end_unverified(e);
   withhold_note_own_epoch(e);
   if (gap)
@@ -167,7 +168,7 @@ int dw_declare_copy(dw_engine *e) {
   engine_unlock(e);
   if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK) {
     e->history.declared_epoch = history_gap_epoch(e);
-    withhold_end_upstream(e);
+    withhold_overrule(e);
   }
   engine_call_end(e, call);
   return rc;

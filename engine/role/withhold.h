@@ -4,7 +4,8 @@
  *
  * If the cluster can remove that data itself, a node only "suspends" its keys until that is done. It refuses reads and
  * writes of keys, except for those of the repair, but it keeps its role, serves followers and can be promoted. Its
- * followers have the same data, so they suspend their keys too.
+ * followers have the same data, so they suspend their keys too. A copy also suspends its keys while it cannot read the
+ * archive that would show such data. DIR/UNCHECKED makes a restart wait for the archive again.
  *
  * Any thread may call these functions, without the engine's mutex. */
 #ifndef DW_ENGINE_ROLE_WITHHOLD_H
@@ -12,7 +13,22 @@
 
 #include "engine/core/engine.h"
 
-#define NODE_KEYS_SUSPENDED 0x1u /* is reported along with the features that a node supports */
+/* A later cause is worse. */
+enum suspension_cause { CAUSE_NONE, CAUSE_UNREAD_ARCHIVE, CAUSE_MISSING_ERASURE };
+
+/* A node reports these along with the features that it supports. The second is taken from the far end of the range of
+ * the feature flags. Older releases send and read only the first. */
+#define NODE_KEYS_SUSPENDED 0x1u
+#define NODE_ARCHIVE_UNREAD 0x80000000u /* the cause is CAUSE_UNREAD_ARCHIVE */
+
+static inline uint32_t suspension_flags(enum suspension_cause cause) {
+  return (cause ? NODE_KEYS_SUSPENDED : 0) | (cause == CAUSE_UNREAD_ARCHIVE ? NODE_ARCHIVE_UNREAD : 0);
+}
+
+static inline enum suspension_cause suspension_cause_of(uint32_t flags) {
+  if (!(flags & NODE_KEYS_SUSPENDED)) return CAUSE_NONE;
+  return flags & NODE_ARCHIVE_UNREAD ? CAUSE_UNREAD_ARCHIVE : CAUSE_MISSING_ERASURE;
+}
 
 /* `lsn` is where the history that this node lacks has removed the data. `why` tells clients and the log the cause and
  * the remedy. Does nothing on a follower, or if the node withholds its data already. */
@@ -22,17 +38,28 @@ void withhold_save(dw_engine *);
 int withhold_open(dw_engine *);                     /* at open: restores both states */
 int withhold_forget(struct env *, const char *dir); /* deletes it durably, if it exists */
 
-/* `why` must be static. The log leader refuses writes from its next group on. These two leave withheld
- * data withheld. */
+/* Suspends the keys for an erasure that this node lacks. `why` must be static. The log leader refuses writes from its
+ * next group on. This and the next four functions may wait for the disk, and they leave withheld data withheld. */
 void withhold_suspend(dw_engine *, const char *why);
-void withhold_resume(dw_engine *);
+/* Suspends the keys of a node that could not read its archive. A follower that streams from a primary then goes on as
+ * if it had inherited that suspension. */
+void withhold_await_archive(dw_engine *);
+/* Reports that the node has dealt with all erasures that it has found. If it may not have found all, a node that has a
+ * suspension of its own or is unchecked awaits its archive. */
+void withhold_resume(dw_engine *, bool has_found_all);
+/* An operator lets this primary serve keys that may have been erased. That ends an inherited suspension, and the wait
+ * for the archive unless an erasure is known to be missing. */
+void withhold_overrule(dw_engine *);
+void withhold_note_copy(dw_engine *);    /* this node has begun an epoch on a copy */
+bool withhold_is_unchecked(dw_engine *); /* true if DIR/UNCHECKED exists; reads that file */
 bool withhold_is_suspended(const dw_engine *);
-/* A copy refuses followers while it does not know whether it must suspend its keys. The two calls above end that too.
- */
+enum suspension_cause withhold_cause(dw_engine *); /* may read a file while the keys are suspended */
+/* A copy refuses followers while it does not know whether it must suspend its keys. A suspension ends that too. */
 void withhold_refuse_followers(dw_engine *, bool refuses);
 bool withhold_refuses_followers(const dw_engine *);
 /* A node that begins with a checkpoint lacks the log that it would need to suspend or repair its keys. A suspended node
- * can therefore refuse to create checkpoints, with DW_STALE, until it resumes. */
+ * can therefore refuse to create checkpoints, with DW_STALE, until it resumes. A primary that awaits its archive does.
+ */
 void withhold_refuse_checkpoints(dw_engine *, bool refuses);
 int withhold_check_checkpoint(const dw_engine *);
 
@@ -41,10 +68,11 @@ int withhold_check(const dw_engine *);
 int withhold_check_role(const dw_engine *); /* the same, but a suspension does not count */
 /* The same for a read in a namespace. System records stay readable, so that an operator can log in and act. */
 int withhold_check_read(const dw_engine *, uint8_t ns);
-/* Reports whether the upstream node has NODE_KEYS_SUSPENDED. This follower resumes once it has applied what the primary
- * has committed after that has ended. If it becomes the primary first, it waits for withhold_end_upstream.
- * DIR/SUSPENDED keeps this state over a restart, so a call blocks if it begins or ends it. */
-void withhold_note_upstream(dw_engine *, bool is_suspended);
+/* Reports why the upstream node has suspended its keys. This follower resumes once it has applied what the primary has
+ * committed after that has ended. If it becomes the primary first, it waits for withhold_end_upstream, or for its own
+ * archive if no erasure was missing. DIR/SUSPENDED keeps this state over a restart, so a call blocks if it changes it.
+ */
+void withhold_note_upstream(dw_engine *, enum suspension_cause);
 void withhold_note_own_epoch(dw_engine *); /* this node has begun an epoch */
 void withhold_end_upstream(dw_engine *);
 /* Reports that this follower streams from a primary that had this commit LSN at that monotonic time or later. */

@@ -6,6 +6,7 @@
 
 #include "engine/core/access.h"
 #include "engine/erasure/lost.h"
+#include "engine/maintenance/archive_hooks.h"
 #include "engine/role/history.h"
 #include "engine/role/quorum.h"
 #include "engine/role/withhold.h"
@@ -15,13 +16,13 @@
 #define FIRST_ANSWER_NS (3 * NS_PER_S)
 #define OPENING_SEARCH_NS (60 * NS_PER_S)
 #define RETRY_NS NS_PER_S
+#define REPAIR_POLL_NS (10 * NS_PER_S) /* between searches of a node that serves despite an undecodable record */
 #define POLL_NS (200 * NS_PER_MS)
 
 #define APPLYING                                                                                                       \
   "it runs on older data, and lacks an erasure that its archive has. A primary with that archive applies it again; "   \
   "if that takes long, see the primary's log"
 #define DISPUTED "it lacks an erasure. An operator must decide; see the primary's log"
-#define SEARCHING "it runs on older data, and is still reading the erasures in its archive"
 
 /* ---- acting on the result -------------------------------------------------------------------------- */
 
@@ -68,10 +69,6 @@ static void log_unapplied(dw_engine *e, const struct lost_at_start *lost) {
                "an earlier start has lost %zu erasures, and the log no longer shows which of their keys were written "
                "since. Erase the keys again; 'dabbawal doctor --compliance' lists the erasures",
                lost->beyond_log);
-}
-
-static void log_unread_archive(dw_engine *e) {
-  engine_log(e, DW_LOG_WARN, "this node runs on a copy, and may serve erased keys until it can read its archive");
 }
 
 static void suspend_for_erasure(struct erasure_check *c, const char *why, bool refuses_checkpoints) {
@@ -141,7 +138,8 @@ static bool awaits_operator(struct erasure_check *c, const struct lost_at_start 
 /* Returns true if nothing is left to do. */
 static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
-  const bool applies = erasure_set_count(&lost->set) && (lost->by_copy || c->is_opening || c->has_logged_failure);
+  const bool has_not_served = c->is_opening || (c->checks_opening && withhold_is_suspended(e));
+  const bool applies = erasure_set_count(&lost->set) && (lost->by_copy || has_not_served || c->has_logged_failure);
   const bool has_just_opened = c->checks_opening && epoch_term(c->start.opened_epoch) == epoch_term(current_epoch(e));
   if (has_just_opened && (leave_to_operator(e, lost) || ((applies || lost->beyond_log) && leave_to_successor(e, lost))))
     return true;
@@ -158,6 +156,14 @@ static bool may_be_unapplied(struct erasure_check *c) {
   return now.applied.lsn < c->resume_lsn;
 }
 
+/* A search that was requested during the last one may find more. */
+static bool has_found_all(struct erasure_check *c) {
+  pthread_mutex_lock(&c->mu);
+  const bool is_current = c->searched == c->requested;
+  pthread_mutex_unlock(&c->mu);
+  return is_current && !c->has_unreadable;
+}
+
 /* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
  * has logged its epoch, so they are read first. */
 static uint64_t act(struct erasure_check *c, bool has_searched) {
@@ -169,9 +175,11 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   c->start.is_copy = is_copy && !is_primary;
   if (is_primary && !c->start.first_epoch) c->start.first_epoch = current_epoch(e);
   if (withhold_check_role(e)) c->missing.len = 0;
-  if (lost_erasures_at_start(e, &c->missing, c->start, &lost)) {
+  const bool may_hide_dispute = c->has_unreadable && erasure_set_count(&c->asked); /* its record may be damaged */
+  if (lost_erasures_at_start(e, &c->missing, c->start, &lost) || (may_hide_dispute && !erasure_set_count(&lost.set))) {
     again_ns = RETRY_NS;
-  } else if (!erasure_set_count(&lost.set) && withhold_is_suspended(e) && may_be_unapplied(c)) {
+  } else if (!erasure_set_count(&lost.set) && (c->missing.len || c->has_found_erasure) && withhold_is_suspended(e) &&
+             may_be_unapplied(c)) {
     again_ns = POLL_NS;
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
@@ -184,10 +192,10 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
   buf_free(&lost.set.bytes);
   if (again_ns) return again_ns;
-  if (c->searched) c->checks_opening = false;
+  if (c->searched && !c->has_unreadable) c->checks_opening = false;
   buf_free(&c->asked.bytes);
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
-  withhold_resume(e);
+  withhold_resume(e, has_found_all(c));
   if (!withhold_is_suspended(e)) c->has_found_erasure = false;
   return 0;
 }
@@ -202,21 +210,40 @@ static void set_phase(struct erasure_check *c, enum erasure_check_phase phase) {
   pthread_mutex_unlock(&c->mu);
 }
 
+static bool is_new_archive(dw_engine *e) {
+  bool is_known = true;
+  return engine_archive_met(e, &is_known) == DW_OK && !is_known;
+}
+
 /* A failure keeps what the last search has found. */
 static int search(struct erasure_check *c) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
   const uint64_t declared_epoch = history_declared_epoch(c->engine);
   struct buf found = {0};
+  struct dw_message unreadable = {0};
   set_phase(c, CHECK_ASKING);
   int rc = archive_erasures_find(c->bucket, &cluster, &(struct hash128){{0}});
+  /* The archiver would initialize a new archive only after the node has opened. */
+  if (rc && rc != DW_NOT_FOUND && is_new_archive(c->engine)) rc = bucket_begin(c->bucket);
   if (rc && rc != DW_NOT_FOUND) return rc;
   set_phase(c, CHECK_READING);
-  rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found);
+  rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found, &unreadable);
   buf_free(rc ? &found : &c->missing);
   if (rc) return rc;
+  if (unreadable.text[0] && !c->has_unreadable)
+    engine_log(c->engine, DW_LOG_WARN,
+               "cannot read an archived erasure that this node lacks, so its keys may be back: %s", unreadable.text);
+  c->has_unreadable = unreadable.text[0];
   c->missing = found;
   c->declared_epoch = declared_epoch;
   return DW_OK;
+}
+
+/* Returns false if the thread must end. */
+static bool await_work(struct erasure_check *c, uint64_t again_ns) {
+  if (again_ns) return service_sleep(&c->thread, again_ns);
+  const uint64_t poll_ns = withhold_is_suspended(c->engine) ? RETRY_NS : REPAIR_POLL_NS;
+  return service_wait(&c->thread, c->has_unreadable ? env_mono_ns(engine_env(c->engine)) + poll_ns : UINT64_MAX);
 }
 
 static void run(void *arg) {
@@ -226,20 +253,19 @@ static void run(void *arg) {
     pthread_mutex_lock(&c->mu);
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
-    const bool is_disputed = erasure_set_count(&c->asked); /* the operator may delete a record */
-    if ((c->searched < request || is_disputed) && search(c) == DW_OK) c->searched = request;
+    /* The operator may delete a record that is disputed, or repair one that is damaged. */
+    if ((c->searched < request || erasure_set_count(&c->asked) || c->has_unreadable) && search(c) == DW_OK)
+      c->searched = request;
     set_phase(c, CHECK_ACTING);
-    const bool may_resume_unread = c->searched < request && !c->missing.len && withhold_is_suspended(c->engine);
-    again_ns = act(c, c->searched == request);
-    if (may_resume_unread && !withhold_is_suspended(c->engine)) log_unread_archive(c->engine);
+    again_ns = act(c, c->searched == request && !c->has_unreadable);
     if (c->searched < request) again_ns = RETRY_NS;
     pthread_mutex_lock(&c->mu);
     c->phase = CHECK_IDLE;
     c->tried = request;
-    c->has_failed = c->searched < request;
+    c->has_failed = c->searched < request || c->has_unreadable || (again_ns && c->missing.len);
     pthread_cond_broadcast(&c->changed);
     pthread_mutex_unlock(&c->mu);
-  } while (again_ns ? service_sleep(&c->thread, again_ns) : service_wait(&c->thread, UINT64_MAX));
+  } while (await_work(c, again_ns));
 }
 
 /* ---- requests -------------------------------------------------------------------------------------- */
@@ -271,11 +297,9 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
     if (env_mono_ns(env) >= until_ns) break;
     env_cond_wait(env, &c->changed, &c->mu, until_ns);
   }
-  if (is_copy && c->tried < request && (c->phase == CHECK_READING || c->phase == CHECK_ACTING)) {
-    withhold_refuse_checkpoints(c->engine, true);
-    withhold_suspend(c->engine, SEARCHING);
-  } else if (is_copy && (c->tried < request || c->has_failed) && !withhold_is_suspended(c->engine)) {
-    log_unread_archive(c->engine);
+  if (is_copy && (c->tried < request || c->has_failed)) {
+    withhold_await_archive(c->engine);
+    service_wake(&c->thread);
   }
   pthread_mutex_unlock(&c->mu);
 }
@@ -293,12 +317,19 @@ void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bu
 
 int erasure_check_start(struct erasure_check *c) {
   dw_engine *e = c->engine;
-  const bool is_copy = history_runs_on_copy(e);
+  const bool is_unverified = history_unverified(e); /* first, because a promotion replaces this mark with the next */
+  /* The disk may have had no room for the file. */
+  const bool has_opened_copy = c->start.opened_epoch && history_last_copy(e).epoch == c->start.opened_epoch;
+  const bool is_unchecked = has_opened_copy || withhold_is_unchecked(e);
+  if (is_unchecked && is_new_archive(e))
+    engine_log(e, DW_LOG_WARN,
+               "this node runs on older data, and has never used this archive. Erased keys may be back, "
+               "unless this is the archive that its cluster has used");
   pthread_mutex_lock(&c->mu);
-  request_if_due(c, c->checks_opening); /* first, or the thread would find nothing to do, and admit followers */
+  request_if_due(c, c->checks_opening || is_unchecked); /* first, or the thread would find nothing to do, and resume */
   pthread_mutex_unlock(&c->mu);
   const int rc = service_start(&c->thread, run, c, "dw-erasures");
-  if (rc == DW_OK) await_search(c, false, OPENING_SEARCH_NS, is_copy);
+  if (rc == DW_OK) await_search(c, false, OPENING_SEARCH_NS, is_unverified || is_unchecked);
   c->is_opening = false;
   withhold_refuse_followers(e, false);
   return rc;
@@ -308,6 +339,8 @@ void erasure_check_poll(struct erasure_check *c) {
   pthread_mutex_lock(&c->mu);
   request_if_due(c, false);
   pthread_mutex_unlock(&c->mu);
+  /* A promotion that has begun before this service does not report its end. */
+  if (engine_is_primary(c->engine) && withhold_is_suspended(c->engine)) service_wake(&c->thread);
 }
 
 void erasure_check_before_promotion(struct erasure_check *c, dw_history_gap gap) {

@@ -3,7 +3,8 @@
  *
  * A node that lacks such an erasure suspends its keys (engine/role/withhold.h). A primary then applies the erasure
  * again, and a follower waits for it. If another copy of the cluster may have stored the erasure, both wait for an
- * operator. A primary that opens and does not know that it is a copy withholds its data instead.
+ * operator. A primary that opens and does not know that it is a copy withholds its data instead. A copy that cannot
+ * read its archive suspends its keys until it can, and so does a node that has restarted while it lacked an erasure.
  *
  * Any thread may call the functions between erasure_check_init and erasure_check_free. */
 #ifndef DW_ARCHIVE_ERASURE_CHECK_H
@@ -26,6 +27,7 @@ struct erasure_check {
   struct node_start start;
   struct buf missing;       /* what the last search has found, until nothing is left to do */
   uint64_t searched;        /* the last request that a search has answered */
+  bool has_unreadable;      /* that search could not decode a record */
   bool checks_opening;      /* it opened as the primary, and has not yet acted on a search */
   bool has_found_erasure;   /* the node has suspended its keys for a record in this archive */
   bool has_logged_failure;  /* the last attempt to apply erasures has failed */
@@ -41,7 +43,7 @@ struct erasure_check {
   uint64_t asked_ns;  /* when the last search began */
   uint64_t gap_epoch; /* this and the next one are as at the last request */
   bool is_unverified;
-  bool has_failed; /* the last search has */
+  bool has_failed; /* the last attempt has not read all records, or has not dealt with them */
 };
 
 /* Call it while the engine opens. It takes the bucket, which may be NULL if erasure_check_start does not follow. */
@@ -49,7 +51,7 @@ void erasure_check_init(struct erasure_check *, dw_engine *, struct bucket *);
 /* Waits for the archive for a bounded time, and then until a primary has tried to apply what it has lost. Ends
  * withhold_refuse_followers. Has the errors of service_start. */
 int erasure_check_start(struct erasure_check *);
-void erasure_check_poll(struct erasure_check *); /* begins a search if one is due; does not block */
+void erasure_check_poll(struct erasure_check *); /* begins a search if one is due, and does not wait for it */
 /* Call them around a promotion. The first waits up to 3 seconds if the promotion may lose an erasure. */
 void erasure_check_before_promotion(struct erasure_check *, dw_history_gap);
 void erasure_check_after_promotion(struct erasure_check *);

@@ -630,7 +630,7 @@ static void on_members(struct node *n, const struct recv_action *a) {
   departed_heard(n, a->departed);
   receiver_upstream(n->follow->r, &upstream);
   const struct msg_member *m = members_find(a->members, upstream.node_id);
-  withhold_note_upstream(n->e, m && m->formats.features & NODE_KEYS_SUSPENDED);
+  withhold_note_upstream(n->e, suspension_cause_of(m ? m->formats.features : 0));
   if (m && m->formats.features & NODE_MAY_LACK_WRITES && !history_unverified(n->e) && history_suspect(n->e))
     engine_log(n->e, DW_LOG_WARN, "cannot record that this node has copied data: %s", dw_last_error());
 }

@@ -440,7 +440,8 @@ static int open_node(const char *dir, const dw_options *opt, struct engine_confi
     repair_source_free(&source);
     return dw_fail_again(rc, &why);
   }
-  withhold_refuse_followers(e, engine_options(e)->archive && history_runs_on_copy(e)); /* see erasure_check_start */
+  /* erasure_check_start admits them. */
+  withhold_refuse_followers(e, engine_options(e)->archive && (history_runs_on_copy(e) || withhold_is_unchecked(e)));
   rc = finish_open(e, opt, &told, &e);
   if (rc == DW_OK) expect_former_followers(e);
   return rc ? rc : start_services(e, out);

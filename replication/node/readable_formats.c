@@ -70,7 +70,7 @@ void formats_pump(struct node *n) {
   now.lowest = now.reads;
   now.features = now.shared_features = engine_supported_features(n->e) | encryption_node_flags(n->e);
   if (history_unverified(n->e)) now.features |= NODE_MAY_LACK_WRITES;
-  if (withhold_is_suspended(n->e)) now.features |= NODE_KEYS_SUSPENDED;
+  now.features |= suspension_flags(withhold_cause(n->e));
   const bool uses_regions = n->membership.record && n->membership.record->regions.acks; /* nothing else needs it */
   if (uses_regions && n->opt->mode == DW_SYNC && live_commit_defaults(engine_live_options(n->e)).mode != DW_SYNC)
     now.features |= NODE_MODE_LOWERED;
@@ -90,6 +90,7 @@ void formats_heard(struct node *n, uint64_t node_id, const struct msg_formats *m
   const struct msg_hello *following = peer_identity_hello(n, node_id);
   if (following) m = &following->formats;
   engine_known_reads(n->e, node_id, m->reads, m->lowest);
-  const uint32_t temporary = NODE_MAY_LACK_WRITES | NODE_KEYS_SUSPENDED | NODE_PRIORITY_FLAGS | NODE_WANTS_COMMIT;
+  const uint32_t temporary =
+      NODE_MAY_LACK_WRITES | NODE_KEYS_SUSPENDED | NODE_ARCHIVE_UNREAD | NODE_PRIORITY_FLAGS | NODE_WANTS_COMMIT;
   engine_known_features(n->e, node_id, m->features & ~temporary, m->shared_features);
 }

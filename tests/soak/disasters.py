@@ -122,12 +122,23 @@ def start_from_copy(world, region, rng, erases=False):
     region.mark()
     ended = destroy(world, region, region.members)
     run("mv", copy, node.dir)
+    archive = region.archive.removeprefix("file://")
+    if has_outage := erases and rng.random() < 0.5:
+        run("mv", archive, f"{archive}.away")
+        run("touch", archive)  # or a new node would begin an archive there
     world.start(node)
     for other in region.members:
         if other is not node:
             region.start_on_new_data(other, node)
     region.await_data(node)
     promote(world, region, node, *(["--force"] if has_record else []))
+    if has_outage:
+        for one in region.members:
+            world.freeze(one)
+        run("rm", archive)
+        run("mv", f"{archive}.away", archive)
+        for one in region.members:
+            world.thaw(one)
     if erases:
         settle_dispute(world, region)
     region.roles()

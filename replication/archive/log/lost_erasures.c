@@ -83,7 +83,8 @@ static int read_with_archived_keys(dw_engine *e, struct bucket *bucket, const st
   return archive_erasures_read(bucket, name, *archived, &out->record, &out->history);
 }
 
-int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, struct buf *missing) {
+int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, struct buf *missing,
+                          struct dw_message *unreadable) {
   struct buf names = {0};
   struct erasure_set own = {0};
   struct key_ring *archived_keys = NULL;
@@ -98,8 +99,10 @@ int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash
     if (rc == DW_OK) {
       rc = buf_append(missing, &one, sizeof one);
     } else if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED) {
-      engine_log(e, DW_LOG_WARN, "cannot read an archived erasure that this node lacks, so its keys may be back: %s",
-                 dw_error_keep().text);
+      char id[DW_ERASURE_ID_BYTES];
+      hash128_hex(&name[i].id, id);
+      (void)dw_fail_prefix(rc, "erasures/%s", id);
+      *unreadable = dw_error_keep();
       rc = DW_OK;
     }
   }

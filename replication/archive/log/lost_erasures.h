@@ -4,6 +4,7 @@
 
 #include "dabbawal_erasure.h"
 #include "replication/archive/log/archive_erasures.h"
+#include "wal/base/status.h"
 #include "wal/format.h"
 
 #define LOST_ERASURES_MAX 1000u
@@ -20,8 +21,9 @@ int lost_erasures_find(dw_engine *, struct bucket *, const struct hash128 *clust
                        struct buf *lost);
 
 /* Replaces the content of `missing` with the archive's erasures that this node lacks, for lost_erasures_at_start.
- * Blocks. Errors: those of the bucket. */
-int missing_erasures_read(dw_engine *, struct bucket *, const struct hash128 *cluster, struct buf *missing);
+ * If it cannot decode one, it sets *unreadable to the reason and goes on. Blocks. Errors: those of the bucket. */
+int missing_erasures_read(dw_engine *, struct bucket *, const struct hash128 *cluster, struct buf *missing,
+                          struct dw_message *unreadable);
 
 /* What a node knows about its own start. */
 struct node_start {

@@ -188,5 +188,5 @@ cli_table cli_declare_copy = {
    "declare that a node was rolled back to a snapshot",
    "Declares that a data directory is an older copy of itself, which the node cannot detect after a disk or virtual "
    "machine snapshot was rolled back. The node then does not guess decisions about earlier prepared transactions. Run "
-   "it on the directory before you start the node, if you can. On a running primary, it also applies disputed erasures. See docs/operations/backup/copying.md.", NO_FLAGS},
+   "it on the directory before you start the node, if you can. On a running primary, it also applies disputed erasures, or stops awaiting the archive. See docs/operations/backup/copying.md.", NO_FLAGS},
   {0}};

@@ -95,13 +95,6 @@ def an_erasure_stays_open_until_the_archive_of_a_follower_has_it(primary, follow
     assert (obstacle / erasure).exists()
 
 
-def a_copy_warns_if_it_cannot_read_its_archive(node):
-    node.start(*archive_flags(node)).await_archived(node.set("k", "v"))
-    dabbawal("declare-copy", node.stop().dir)
-    pathlib.Path("archive").rename("unmounted")
-    node.start().await_log("may serve erased keys until it can read its archive")
-
-
 def older_copies_of_all_shards_do_not_bring_a_key_back(processes):
     shards = Shards(processes, *rarely_archiving(processes))
     a, b = shards.start("a", "b")
@@ -175,6 +168,5 @@ def a_doubt_is_an_error_if_a_move_requires_further_parts(processes):
 
 
 play(a_restore_has_an_erasure_that_has_just_succeeded, erasures_are_in_doubt_while_the_archive_denies_access,
-     an_erasure_stays_open_until_the_archive_of_a_follower_has_it, a_copy_warns_if_it_cannot_read_its_archive,
-     older_copies_of_all_shards_do_not_bring_a_key_back, one_failing_archive_does_not_keep_the_keys_on_other_shards,
+     an_erasure_stays_open_until_the_archive_of_a_follower_has_it, older_copies_of_all_shards_do_not_bring_a_key_back, one_failing_archive_does_not_keep_the_keys_on_other_shards,
      a_waiting_command_outlasts_the_failure_of_an_archive, a_doubt_is_an_error_if_a_move_requires_further_parts)

@@ -8,7 +8,7 @@ import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import Markers, archive_a_write, await_complete, await_reason, erase, erase_in_doubt, erasures, report, token
+from markers import Markers, archive_a_write, await_complete, await_reason, await_record, erase, erase_in_doubt, erasures, report, token
 from nodes import dabbawal, start_cluster, tool
 from processes import HOST, await_, free_ports
 from scenes import play, pretender, refusal, says
@@ -75,7 +75,7 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
     n1.redis.execute_command("DW.REJOIN", n2.peer)
     n2.await_followers(1, counting=False)
     again = erase(n2, "key")
-    await_("the record of an erasure with a reused LSN", lambda: list(archive.glob(f"*/erasures/{again}")))
+    await_record(again)  # although its LSN was used before
     await_complete(n1, 2)
     says(str(report(n1, again)["backups"]), lost_backup)
 

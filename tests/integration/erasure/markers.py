@@ -169,6 +169,11 @@ def archive_flags(node):
     return "--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms"
 
 
+def await_record(erasure, archive="archive"):
+    """Returns its path. The reply to an erasure that is in doubt does not wait for it."""
+    return await_("the record", lambda: next(pathlib.Path(archive).glob(f"*/erasures/{erasure}"), None))
+
+
 def copy_and_restart(node):
     """The copy has the keys `other` and `customer`."""
     node.set("other", "stays")

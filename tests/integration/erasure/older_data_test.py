@@ -11,6 +11,7 @@ from markers import (
     Markers,
     archive_flags,
     await_complete,
+    await_record,
     block_of,
     copy_and_restart,
     deliver,
@@ -25,6 +26,7 @@ from markers import (
 )
 from nodes import HOST, dabbawal, faked_clock, tool
 from processes import await_, eventually, free_ports
+from rollbacks import archive_away, overrule
 from scenes import add_user, play, says
 
 MARKERS = Markers()
@@ -88,7 +90,6 @@ def the_store_has_an_erasure_that_the_log_has_lost(node):
 
 
 def the_archive_has_the_erasure(node):
-    archive = pathlib.Path(node.processes.dir, "archive")
     node.await_archived(node.start(*archive_flags(node)).set("customer:2", "old"))  # so that the copy records its archive
     erasure = erase(copy_and_restart(node), "--prefix", "customer")
     await_complete(node)
@@ -100,23 +101,20 @@ def the_archive_has_the_erasure(node):
 
     # The archive answers only after the start, and after a new write to an erased key.
     go_back_to_the_copy(node)
-    archive.rename("away")
-    archive.mkdir()
-    node.start().set("customer:2", "new")
-    pathlib.Path("away").rename(archive)
+    with archive_away():
+        overrule(node.start()).set("customer:2", "new")
     eventually("the erasure", lambda: node.ask("MGET", "customer", "customer:2", "other"), lambda reply: reply == [None, "new", "stays"])
 
 
 def the_erasure_of_a_copy_that_shares_the_archive_deletes_nothing(primary, clone):
-    archive = pathlib.Path(primary.processes.dir, "archive")
-    flags = ("--archive", f"file://{archive}", "--archive-interval", "50ms")
+    flags = archive_flags(primary)
     copy_and_restart(primary.start(*flags))
     shutil.move("copy", clone.dir)
     clone.start(*flags)
     for i in range(20):  # the erasure gets an LSN that the primary has not reached
         clone.set("test", i)
     erasure = erase(clone, "customer")
-    record = await_("the record", lambda: next(archive.glob(f"*/erasures/{erasure}"), None))
+    record = await_record(erasure)
     clone.stop()
     await_refusal(primary.restart(), f"erasures/{erasure}")
     says(primary.ask("GET", "other"), "has replaced it, rejoin it", "restart this node")

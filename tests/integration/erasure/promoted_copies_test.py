@@ -3,124 +3,23 @@
 
 import concurrent.futures
 import contextlib
-import fcntl
 import itertools
 import pathlib
-import re
 import shutil
-import signal
-import socket
 import sys
 import threading
 import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-import clock
 from disks import can_mount, small_disk, use_own_mounts
 from disks import fill as fill_disk
-from markers import Markers, archive_flags, await_complete, erase, erasures, fill, token
-from nodes import HOST, Refused, await_settled, dabbawal, faked_clock, patiently, peers, preloaded, tool
+from markers import archive_flags, await_complete, await_record, erase, erasures, fill, token
+from nodes import Refused, await_settled, dabbawal, faked_clock, patiently, tool
 from processes import await_, eventually
-from scenes import BUILD, play, says
+from rollbacks import (HELD, MARKERS, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, copy_all, delete_disputed, older_follower, overrule, promote, recover_twice, roll_back, start_all)
+from scenes import play, says
 from shard_cli import LOW, shard
 from shard_cluster import Shards
-
-MARKERS = Markers()
-SECRET = MARKERS["customer"]
-HELD = token()  # the id of a prepared transaction, if the scene has one
-SUSPENDED = "STALE", "serves no keys for now"
-
-
-def start_all(nodes):
-    for node in nodes:
-        node.start(wait=False)
-    return [node.await_ready() for node in nodes]
-
-
-def copy_all(nodes):
-    for node in [node.kill() for node in nodes]:
-        shutil.copytree(node.dir, f"copy-{node.name}")
-
-
-def roll_back(nodes):
-    for node in [node.kill() for node in nodes]:
-        shutil.rmtree(node.dir)
-        dabbawal("declare-copy", shutil.copytree(f"copy-{node.name}", node.dir))
-
-
-def await_erased(node, key="customer"):
-    """The node must not serve the key on the way."""
-    def is_gone():
-        reply = node.ask("GET", key)
-        assert reply != SECRET, f"{node.name} has served the erased key"
-        return reply is None
-    await_(f"{node.name} to serve its keys", is_gone)
-
-
-def promote(node):
-    dabbawal("promote", node.resp, "--force", *patiently(node))
-
-
-@contextlib.contextmanager
-def archive_away(name="archive"):
-    pathlib.Path(name).rename("away")
-    pathlib.Path(name).mkdir()
-    yield
-
-    def is_back():
-        shutil.rmtree(name, ignore_errors=True)  # an upload that had already begun may add files
-        with contextlib.suppress(OSError):
-            return pathlib.Path("away").rename(name)
-    await_("the archive to return", is_back)
-
-
-def await_record(erasure, archive="archive"):
-    """Returns its path. The reply to an erasure that is in doubt does not wait for it."""
-    return await_("the record", lambda: next(pathlib.Path(archive).glob(f"*/erasures/{erasure}"), None))
-
-
-@contextlib.contextmanager
-def slow_record(erasure):
-    """Yields the open record. A file lease makes the nodes wait when they open it."""
-    signal.signal(signal.SIGIO, signal.SIG_IGN)
-    with await_record(erasure).open("r+b") as file:
-        def has_lease():
-            with contextlib.suppress(BlockingIOError):  # a node is reading it
-                return fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK) == 0
-        await_("the lease", has_lease)
-        yield file
-
-
-def older_follower(primary, follower, *commands):
-    """Leaves both stopped, and the follower with a declared copy from before the erasure of the prefix `customer`."""
-    flags = archive_flags(primary)
-    primary.start("--node-id", 1, *flags).pipeline(("MSET", "customer", SECRET, "other", "stays"), *commands)
-    follower.start("--primary", primary.listen, *flags)
-    primary.await_followers(1, counting=False)
-    follower.await_lsn("applied_lsn", primary.set("other", "stays"))  # its log must show the age of its data
-    follower.await_archived(primary.status()["commit_lsn"])
-    shutil.copytree(follower.stop().dir, f"copy-{follower.name}")
-    follower.start()
-    primary.await_followers(1, counting=False)
-    primary.ask("DW.ABORT", HELD)
-    await_record(erase(primary, "--prefix", "customer"))
-    primary.kill()
-    roll_back([follower])
-    return follower
-
-
-def cluster_with_an_erasure(processes):
-    """Its nodes are stopped, and have declared copies from before the erasure."""
-    cluster = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
-    cluster.call("MSET", "customer", SECRET, "other", "stays")
-    for node in cluster.nodes:
-        node.await_archived(cluster.primary.status()["commit_lsn"])
-    copy_all(cluster.nodes)
-    fill(await_settled(start_all(cluster.nodes)))
-    await_record(erase(cluster.primary, "--prefix", "customer"), "archive-a")
-    roll_back(cluster.nodes)
-    return cluster
-
 
 def a_promoted_copy_never_serves_erased_keys(primary, follower):
     older_follower(primary, follower, ("HSET", "customer:hash", "field", SECRET), "MULTI", ("SET", "customer:held", SECRET),
@@ -160,8 +59,9 @@ def an_elected_copy_never_serves_erased_keys(processes):
 def a_failover_does_not_hide_the_gap_of_a_copy(processes):
     cluster = cluster_with_an_erasure(processes)
     with archive_away("archive-a"):
-        await_settled(start_all(cluster.nodes)).set("customer:2", "new")
-        cluster.primary.await_log("may serve erased keys until it can read its archive")
+        overrule(await_settled(start_all(cluster.nodes))).set("customer:2", "new")
+        for node in cluster.followers:
+            await_("the write", lambda node=node: node.ask("GET", "customer:2") == "new")
         cluster.fail_over().set("customer:3", "newer")
     for node in (cluster.primary, *cluster.followers):
         eventually("the erasure", lambda node=node: node.ask("MGET", "customer", "customer:2", "customer:3"), lambda reply: reply == [None, "new", "newer"])
@@ -225,9 +125,11 @@ def a_late_erasure_loses_no_acknowledged_write(primary, follower):
         try:
             with archive_away():
                 promote(follower.start())
+                overrule(follower)
                 writers = [pool.submit(write, first) for first in range(2)]
                 await_("a write", lambda: follower.call("GET", "customer:0") == "new")
-            follower.await_log("serves its keys again")
+            follower.await_log("has applied 1 erasures")
+            await_("a read", lambda: follower.ask("GET", "other") == "stays")
         finally:
             done.set()
     assert set(follower.call("KEYS", "customer*")) == set().union(*(writer.result() for writer in writers))
@@ -238,19 +140,21 @@ def later_work_survives_a_late_erasure(primary, follower):
     older_follower(primary, follower, ("SELECT", 1), ("SET", "customer", SECRET))
     with archive_away():
         promote(follower.start())
+        overrule(follower)
         follower.set("customer:stock", 1234567)
         follower.call("DW.RESERVE", reservation := token(), "customer:stock", 3, 3600000)
         follower.pipeline("SELECT 1", "MULTI", "FLUSHDB", ("DW.PREPARE", prepared := token(), "ACCEPTRISK"))
         reader = follower.connect()
         reader.call("DW.FEED", "OPEN", "FROM", 0)
-    follower.await_log("serves no keys for now")
+    follower.await_log("it runs on older data")
     assert not reader.call("DW.FEED", "READ")
     eventually("the commit", lambda: follower.ask("DW.COMMIT", prepared), lambda reply: "TIMEOUT" not in str(reply))
     await_erased(follower)
     eventually("the cleanup", lambda: erasures(follower), lambda found: found[0]["state"] != "deleting")
     assert erasures(follower)[0]["kept_keys"] == 1
-    changes = str(reader.call("DW.FEED", "READ"))
-    assert "1234564" in changes and SECRET not in changes, changes
+    changes = []
+    await_("the reservation in the feed", lambda: changes.extend(reader.call("DW.FEED", "READ")) or "1234564" in str(changes))
+    assert SECRET not in str(changes), changes
     follower.call("DW.CONFIRM", reservation)
 
 
@@ -310,18 +214,6 @@ def erase_in_clone(primary, clone, is_detected):
     return erasure
 
 
-def delete_disputed(erasure, primary, *followers):
-    """The nodes must wait for that, and then still have the key."""
-    primary.await_log(f"delete the object erasures/{erasure}")
-    for node in (primary, *followers):
-        node.await_finding("keys-suspended")
-        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: "An operator must decide" in str(reply))
-    await_record(erasure).unlink()
-    for node in (primary, *followers):
-        eventually("the key", lambda node=node: node.ask("GET", "customer"), lambda reply: reply == SECRET)
-    assert erasure not in str(erasures(primary))
-
-
 def promote_copy(primary, follower):
     primary.kill()
     dabbawal("declare-copy", follower.stop().dir)
@@ -362,19 +254,6 @@ def a_moved_primary_disputes_the_erasure_of_a_clone(primary, clone):
     shutil.rmtree(primary.dir)
     shutil.move("copy", primary.dir)
     delete_disputed(erasure, primary.start())
-
-
-def recover_twice(node):
-    """Returns the id of the first recovery's erasure, which the running node disputes."""
-    node.start(*archive_flags(node)).await_archived(node.set("customer", SECRET))
-    node.set("live", "stays")
-    copy_all([node])
-    roll_back([node])
-    fill(node.start())
-    erasure = erase(node, "customer")
-    roll_back([node])
-    node.start().await_log(f"erasures/{erasure}")
-    return erasure
 
 
 def an_operator_applies_the_erasure_of_an_earlier_recovery(primary, follower):
@@ -419,115 +298,6 @@ def a_new_follower_gets_no_checkpoint_during_a_dispute(primary, follower):
     assert follower.call("GET", "customer") is None
 
 
-def new_followers_of_a_suspended_copy_serve_no_keys(primary, follower, empty, without_archive):
-    """They begin with a checkpoint, as in the recovery from one copy."""
-    erase(primary.start("--node-id", 1, *archive_flags(primary)), "trims the log")
-    await_complete(primary)
-    older_follower(primary.stop(), follower).start()
-    empty.start("--primary", follower.listen, *archive_flags(primary))
-    without_archive.start("--primary", follower.listen)
-    for node in (empty, without_archive):
-        node.await_status("the data", lambda status: status["applied_lsn"] and status["bootstraps"])
-        says(node.ask("GET", "customer"), *SUSPENDED)
-    follower.freeze()
-    says(without_archive.restart().ask("GET", "customer"), *SUSPENDED)
-    follower.thaw()
-    eventually("its own search", lambda: empty.ask("GET", "customer"), lambda reply: "An operator must decide" in reply)
-    promote(follower)
-    for node in (empty, without_archive):
-        await_erased(node)
-        assert node.call("GET", "other") == "stays"
-    follower.stop()
-    assert without_archive.restart().call("GET", "other") == "stays"
-
-
-def a_restart_of_a_suspended_primary_does_not_release_its_followers(primary, follower):
-    erasure = recover_twice(primary)
-    follower.start("--primary", primary.listen).await_lsn("applied_lsn", 2)
-    follower.await_finding("keys-suspended")
-    primary.stop()
-    with slow_record(erasure):
-        primary.start(wait=False)
-        await_("the refusal", lambda: "is searching its archive" in follower.log() or follower.ask("GET", "customer") == SECRET)
-        says(follower.ask("GET", "customer"), *SUSPENDED)
-    dabbawal("declare-copy", primary.await_ready().address)
-    await_erased(follower)
-
-
-def a_follower_that_has_seen_the_dispute_end_serves_once_it_is_promoted(primary, follower):
-    """The primary fails before it can tell the follower that it serves its keys again."""
-    erasure = recover_twice(primary)
-    follower.start("--primary", primary.listen, *archive_flags(primary)).await_log(f"erasures/{erasure}")
-    primary.kill()
-    await_record(erasure).unlink()
-    eventually("the end of the dispute", lambda: follower.ask("GET", "customer"), lambda reply: "its data comes from a node" in reply)
-    promote(follower)
-    await_("the key", lambda: follower.ask("GET", "customer") == SECRET)
-
-
-def an_earlier_dispute_does_not_end_a_later_suspension(primary, follower):
-    """Neither the primary's restart nor the switchover records a gap, which would make the follower search again."""
-    erasure = recover_twice(primary)
-    record, flags = await_record(erasure), (*archive_flags(primary), *peers(primary, follower))
-    content = record.read_bytes()
-    primary.restart(*flags)
-    follower.start("--primary", primary.listen, *flags)
-    delete_disputed(erasure, primary, follower)
-    record.write_bytes(content)
-    primary.restart().await_followers(1)
-    follower.await_finding("keys-suspended")
-    dabbawal("switchover", primary.address, follower.address, *patiently(follower))
-    says(eventually("its search", lambda: follower.ask("GET", "customer"), lambda reply: "comes from a node" not in reply), "An operator must decide")
-
-
-def a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension(primary, follower):
-    with slow_record(recover_twice(primary)) as record:
-        primary.freeze()  # the follower would not finish its start if its search began before that
-        follower.start("--primary", primary.listen, *archive_flags(primary))
-        primary.thaw()
-        follower.await_lsn("applied_lsn", 2)
-        follower.await_finding("keys-suspended")
-        primary.kill()
-        await_("its search", lambda: re.search(rf"BREAKER +\w+ +{follower.process.pid} ", pathlib.Path("/proc/locks").read_text()))
-        dabbawal("declare-copy", follower.address)
-        promote(follower)
-        says(follower.ask("GET", "customer"), "is still reading the erasures")
-        record.truncate(10)
-    says(eventually("the end of the search", lambda: follower.ask("GET", "customer"), lambda reply: "still reading" not in reply), *SUSPENDED)
-    follower.await_log("Switch over to a node that has the cluster's --archive")
-
-
-def promote_without_archive(primary, follower):
-    """It must stay suspended, also after a restart."""
-    recover_twice(primary)
-    follower.start("--primary", primary.listen).await_lsn("applied_lsn", 2)
-    follower.await_finding("keys-suspended")
-    primary.kill()
-    promote(follower)
-    follower.await_log("Switch over to a node that has the cluster's --archive")
-    says(follower.ask("GET", "customer"), *SUSPENDED)
-    says(follower.restart().ask("GET", "customer"), *SUSPENDED)
-
-
-def a_primary_without_an_archive_serves_once_the_operator_says_so(primary, follower):
-    promote_without_archive(primary, follower)
-    dabbawal("declare-copy", follower.address)
-    assert follower.call("GET", "live") == follower.restart().call("GET", "live") == "stays"
-
-
-def a_primary_without_an_archive_can_hand_the_erasure_over(primary, follower):
-    promote_without_archive(primary, follower)
-    follower.restart(*peers(primary, follower), "--primary", primary.listen)
-    primary.role = "follower"
-    primary.start(*archive_flags(primary), *peers(primary, follower), "--primary", follower.listen, "--auto-rejoin")
-    follower.await_followers(1)
-    dabbawal("switchover", follower.address, primary.address, *patiently(primary))
-    primary.await_finding("keys-suspended")
-    dabbawal("declare-copy", primary.address)
-    for node in (primary, follower):
-        await_erased(node)
-
-
 def a_restore_warns_of_the_erasure_of_a_known_clone(primary, clone):
     erasure = erase_in_clone(primary, clone, is_detected=True)
     primary.await_archived(primary.set("after the erasure", 1))
@@ -543,9 +313,10 @@ def a_full_disk_does_not_bring_erased_keys_back(primary, follower):
         follower.dir = shutil.copytree(follower.dir, pathlib.Path("disk/node").absolute())
         with archive_away():
             promote(follower.start())
+            overrule(follower)
             filler = fill_disk("disk")
             eventually("a full disk", lambda: follower.ask("SET", "large", token() * 100000), lambda reply: "NOSPACE" in str(reply) or "OOM" in str(reply))
-        follower.await_log("serves no keys for now")
+        follower.await_log("it runs on older data")
         assert follower.ask("GET", "customer") != SECRET
         follower.kill().start()
         assert follower.ask("GET", "customer") != SECRET
@@ -567,23 +338,6 @@ def a_data_key_that_is_newer_than_the_copy_comes_from_the_archive(node):
     erase(node, "customer")
     roll_back([node])
     assert node.start().call("GET", "customer") is None
-
-
-@clock.controlled()
-def an_archive_that_hangs_does_not_block_a_promotion(primary, follower, other):
-    older_follower(primary, follower)
-    with socket.create_server((HOST, 0)) as silent:
-        follower.env = {"AWS_ENDPOINT_URL": f"http://{HOST}:{silent.getsockname()[1]}", "no_proxy": "*",
-                        "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
-                        **preloaded(f"{BUILD}/tests/libdwstalls.so"), "DW_STALL_MS": "300"}  # each new thread runs before its creator goes on
-        with clock.slowed():  # the copy waits for its archive, and must send no data until then
-            follower.start("--primary", primary.listen, "--archive", "s3://bucket/hangs", wait=False)
-            await_("its port", lambda: "listening for followers" in follower.log()[follower.log_start:])
-            other.start("--primary", follower.listen).await_log("is searching its archive")
-        promote(follower.await_ready())
-        follower.await_log("may serve erased keys until it can read its archive")
-        assert follower.call("GET", "other") == "stays"
-        follower.stop()
 
 
 def an_elected_copy_of_a_shard_can_be_confirmed(processes):
@@ -609,10 +363,7 @@ play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_eras
      an_erasure_is_disputed_if_the_age_of_the_data_is_unknown, a_moved_primary_disputes_the_erasure_of_a_clone,
      an_operator_applies_the_erasure_of_an_earlier_recovery, a_full_disk_does_not_bring_erased_keys_back,
      a_declaration_confirms_only_what_the_log_has_named, a_new_follower_gets_no_checkpoint_during_a_dispute,
-     new_followers_of_a_suspended_copy_serve_no_keys, a_restore_warns_of_the_erasure_of_a_known_clone,
-     a_primary_without_an_archive_serves_once_the_operator_says_so, a_primary_without_an_archive_can_hand_the_erasure_over,
-     a_restart_of_a_suspended_primary_does_not_release_its_followers, a_follower_that_has_seen_the_dispute_end_serves_once_it_is_promoted,
-     a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension, an_earlier_dispute_does_not_end_a_later_suspension,
+     a_restore_warns_of_the_erasure_of_a_known_clone,
      an_elected_copy_of_a_shard_can_be_confirmed, later_work_survives_a_late_erasure, a_follower_waits_until_it_has_applied_the_erasure,
      a_follower_stops_waiting_once_the_keys_are_erased_again, an_erasure_from_before_the_log_does_not_hold_up_later_ones,
-     a_data_key_that_is_newer_than_the_copy_comes_from_the_archive, an_archive_that_hangs_does_not_block_a_promotion)
+     a_data_key_that_is_newer_than_the_copy_comes_from_the_archive)

@@ -140,7 +140,7 @@ static const struct problem {
      "Check what the details name: the node's disk, a long script, or the followers. Writes resume automatically"},
     /* @problem keys-suspended (fails no check): It has [started from older
      *   data](docs/operations/security/erasure.md#a-start-from-older-data). */
-    {"keys-suspended", FINDING_CRITICAL, "serves no keys until an erasure that its data lacks is applied again",
+    {"keys-suspended", FINDING_CRITICAL, "serves no keys until it has found and applied its missing erasures",
      "Make sure that the cluster has a primary with the same --archive, and do what that node's log says"},
 };
 

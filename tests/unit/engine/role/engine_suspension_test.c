@@ -7,12 +7,12 @@
 /* Otherwise a power failure could leave it with the erased keys, and without the file that suspends them. */
 START_TEST(a_follower_syncs_the_erasure_before_it_resumes) {
   open_follower();
-  withhold_note_upstream(e, true);
+  withhold_note_upstream(e, CAUSE_MISSING_ERASURE);
   const dw_lsn lsn = put_to(source, &async, "stands for the erasure");
   ck_assert_int_eq(feed_unsynced(source), DW_OK);
   engine_replica_commit(e, lsn);
   await_lsn(applied, lsn);
-  withhold_note_upstream(e, false);
+  withhold_note_upstream(e, CAUSE_NONE);
   ck_assert(withhold_is_suspended(e));
   ck_assert_uint_lt(status().durable_lsn, lsn);
 

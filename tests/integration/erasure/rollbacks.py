@@ -1,0 +1,124 @@
+"""Helpers that take nodes back to copies from before an erasure."""
+
+import contextlib
+import pathlib
+import shutil
+
+from markers import Markers, archive_flags, await_record, erase, erasures, fill, token
+from nodes import await_settled, dabbawal, patiently
+from processes import await_, eventually
+from scenes import says
+from shard_cluster import Shards
+
+MARKERS = Markers()
+SECRET = MARKERS["customer"]
+HELD = token()  # the id of a prepared transaction, if the scene has one
+SUSPENDED = "STALE", "serves no keys for now"
+UNREAD = *SUSPENDED, "has not read all erasures in its archive"
+
+
+def start_all(nodes):
+    for node in nodes:
+        node.start(wait=False)
+    return [node.await_ready() for node in nodes]
+
+
+def copy_all(nodes):
+    for node in [node.kill() for node in nodes]:
+        shutil.copytree(node.dir, f"copy-{node.name}")
+
+
+def roll_back(nodes):
+    for node in [node.kill() for node in nodes]:
+        shutil.rmtree(node.dir)
+        dabbawal("declare-copy", shutil.copytree(f"copy-{node.name}", node.dir))
+
+
+def await_erased(node, key="customer"):
+    """The node must not serve the key on the way."""
+    def is_gone():
+        reply = node.ask("GET", key)
+        assert reply != SECRET, f"{node.name} has served the erased key"
+        return reply is None
+    await_(f"{node.name} to serve its keys", is_gone)
+
+
+def promote(node):
+    dabbawal("promote", node.resp, "--force", *patiently(node))
+
+
+@contextlib.contextmanager
+def archive_away(name="archive"):
+    pathlib.Path(name).rename("away")
+    pathlib.Path(name).mkdir()
+    yield
+
+    def is_back():
+        shutil.rmtree(name, ignore_errors=True)  # an upload that had already begun may add files
+        with contextlib.suppress(OSError):
+            return pathlib.Path("away").rename(name)
+    await_("the archive to return", is_back)
+
+
+def older_follower(primary, follower, *commands):
+    """Leaves both stopped, and the follower with a declared copy from before the erasure of the prefix `customer`."""
+    flags = archive_flags(primary)
+    primary.start("--node-id", 1, *flags).pipeline(("MSET", "customer", SECRET, "other", "stays"), *commands)
+    follower.start("--primary", primary.listen, *flags)
+    primary.await_followers(1, counting=False)
+    follower.await_lsn("applied_lsn", primary.set("other", "stays"))  # its log must show the age of its data
+    follower.await_archived(primary.status()["commit_lsn"])
+    shutil.copytree(follower.stop().dir, f"copy-{follower.name}")
+    follower.start()
+    primary.await_followers(1, counting=False)
+    primary.ask("DW.ABORT", HELD)
+    await_record(erase(primary, "--prefix", "customer"))
+    primary.kill()
+    roll_back([follower])
+    return follower
+
+
+def cluster_with_an_erasure(processes):
+    """Its nodes are stopped, and have declared copies from before the erasure."""
+    cluster = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
+    cluster.call("MSET", "customer", SECRET, "other", "stays")
+    for node in cluster.nodes:
+        node.await_archived(cluster.primary.status()["commit_lsn"])
+    copy_all(cluster.nodes)
+    fill(await_settled(start_all(cluster.nodes)))
+    await_record(erase(cluster.primary, "--prefix", "customer"), "archive-a")
+    roll_back(cluster.nodes)
+    return cluster
+
+
+def delete_disputed(erasure, primary, *followers):
+    """The nodes must wait for that, and then still have the key."""
+    primary.await_log(f"delete the object erasures/{erasure}")
+    for node in (primary, *followers):
+        node.await_finding("keys-suspended")
+        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: "An operator must decide" in str(reply))
+    await_record(erasure).unlink()
+    for node in (primary, *followers):
+        eventually("the key", lambda node=node: node.ask("GET", "customer"), lambda reply: reply == SECRET)
+    assert erasure not in str(erasures(primary))
+
+
+def recover_twice(node):
+    """Returns the id of the first recovery's erasure, which the running node disputes."""
+    node.start(*archive_flags(node)).await_archived(node.set("customer", SECRET))
+    node.set("live", "stays")
+    copy_all([node])
+    roll_back([node])
+    fill(node.start())
+    erasure = erase(node, "customer")
+    roll_back([node])
+    node.start().await_log(f"erasures/{erasure}")
+    return erasure
+
+
+def overrule(primary):
+    """Makes a copy serve its keys although it cannot read its archive."""
+    says(primary.ask("GET", "customer"), *UNREAD)
+    dabbawal("declare-copy", primary.address)
+    primary.await_log("may serve erased keys until it has read its archive")
+    return primary
