@@ -341,8 +341,11 @@ bool withhold_is_suspended(const dw_engine *e) {
   return e->tenure.withheld_lsn == SUSPENDED;
 }
 
+/* One kind of suspension can replace the other between the two reads, which must not look like its end. */
 enum suspension_cause withhold_cause(dw_engine *e) {
-  return withhold_is_suspended(e) ? greatest(cause_of(own_suspension(e)), inherited_cause(e)) : CAUSE_NONE;
+  if (!withhold_is_suspended(e)) return CAUSE_NONE;
+  const enum suspension_cause cause = greatest(cause_of(own_suspension(e)), inherited_cause(e));
+  return cause ? cause : CAUSE_UNREAD_ARCHIVE;
 }
 
 int withhold_check_role(const dw_engine *e) {

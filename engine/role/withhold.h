@@ -16,19 +16,10 @@
 /* A later cause is worse. */
 enum suspension_cause { CAUSE_NONE, CAUSE_UNREAD_ARCHIVE, CAUSE_MISSING_ERASURE };
 
-/* A node reports these along with the features that it supports. The second is taken from the far end of the range of
- * the feature flags. Older releases send and read only the first. */
-#define NODE_KEYS_SUSPENDED 0x1u
-#define NODE_ARCHIVE_UNREAD 0x80000000u /* the cause is CAUSE_UNREAD_ARCHIVE */
-
-static inline uint32_t suspension_flags(enum suspension_cause cause) {
-  return (cause ? NODE_KEYS_SUSPENDED : 0) | (cause == CAUSE_UNREAD_ARCHIVE ? NODE_ARCHIVE_UNREAD : 0);
-}
-
-static inline enum suspension_cause suspension_cause_of(uint32_t flags) {
-  if (!(flags & NODE_KEYS_SUSPENDED)) return CAUSE_NONE;
-  return flags & NODE_ARCHIVE_UNREAD ? CAUSE_UNREAD_ARCHIVE : CAUSE_MISSING_ERASURE;
-}
+#define NODE_KEYS_SUSPENDED 0x1u /* is reported along with the features that a node supports */
+/* Says that the cause is CAUSE_UNREAD_ARCHIVE. It is reported along with the shared features, because the others have
+ * no free flag. Older releases omit and ignore it. */
+#define SHARED_ARCHIVE_UNREAD 0x1u
 
 /* `lsn` is where the history that this node lacks has removed the data. `why` tells clients and the log the cause and
  * the remedy. Does nothing on a follower, or if the node withholds its data already. */

@@ -623,6 +623,11 @@ static void verify_history(struct node *n, dw_lsn primary_commit, uint64_t round
   if (pos.tail.lsn >= primary_commit) history_caught_up(n->e, node_now(n) - round_trip_ns);
 }
 
+static enum suspension_cause suspension_of(const struct msg_member *m) {
+  if (!m || !(m->formats.features & NODE_KEYS_SUSPENDED)) return CAUSE_NONE;
+  return m->formats.shared_features & SHARED_ARCHIVE_UNREAD ? CAUSE_UNREAD_ARCHIVE : CAUSE_MISSING_ERASURE;
+}
+
 /* Data that comes from an unverified node is no better here. */
 static void on_members(struct node *n, const struct recv_action *a) {
   struct receiver_upstream upstream;
@@ -630,7 +635,7 @@ static void on_members(struct node *n, const struct recv_action *a) {
   departed_heard(n, a->departed);
   receiver_upstream(n->follow->r, &upstream);
   const struct msg_member *m = members_find(a->members, upstream.node_id);
-  withhold_note_upstream(n->e, suspension_cause_of(m ? m->formats.features : 0));
+  withhold_note_upstream(n->e, suspension_of(m));
   if (m && m->formats.features & NODE_MAY_LACK_WRITES && !history_unverified(n->e) && history_suspect(n->e))
     engine_log(n->e, DW_LOG_WARN, "cannot record that this node has copied data: %s", dw_last_error());
 }

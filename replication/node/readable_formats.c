@@ -70,7 +70,6 @@ void formats_pump(struct node *n) {
   now.lowest = now.reads;
   now.features = now.shared_features = engine_supported_features(n->e) | encryption_node_flags(n->e);
   if (history_unverified(n->e)) now.features |= NODE_MAY_LACK_WRITES;
-  now.features |= suspension_flags(withhold_cause(n->e));
   const bool uses_regions = n->membership.record && n->membership.record->regions.acks; /* nothing else needs it */
   if (uses_regions && n->opt->mode == DW_SYNC && live_commit_defaults(engine_live_options(n->e)).mode != DW_SYNC)
     now.features |= NODE_MODE_LOWERED;
@@ -78,6 +77,9 @@ void formats_pump(struct node *n) {
   now.purged_lsn = n->role == DW_FOLLOWER ? erasures_report(n->e, contact_with, n) : 0;
   if (n->role == DW_FOLLOWER) add_followers(n, &now); /* A primary tracks its followers individually. */
   add_encryption(n, &now);
+  const enum suspension_cause cause = withhold_cause(n->e);
+  if (cause) now.features |= NODE_KEYS_SUSPENDED;
+  if (cause == CAUSE_UNREAD_ARCHIVE) now.shared_features |= SHARED_ARCHIVE_UNREAD;
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;
   n->members.self.formats = now;
   n->members_changed = true;
@@ -90,7 +92,6 @@ void formats_heard(struct node *n, uint64_t node_id, const struct msg_formats *m
   const struct msg_hello *following = peer_identity_hello(n, node_id);
   if (following) m = &following->formats;
   engine_known_reads(n->e, node_id, m->reads, m->lowest);
-  const uint32_t temporary =
-      NODE_MAY_LACK_WRITES | NODE_KEYS_SUSPENDED | NODE_ARCHIVE_UNREAD | NODE_PRIORITY_FLAGS | NODE_WANTS_COMMIT;
-  engine_known_features(n->e, node_id, m->features & ~temporary, m->shared_features);
+  const uint32_t temporary = NODE_MAY_LACK_WRITES | NODE_KEYS_SUSPENDED | NODE_PRIORITY_FLAGS | NODE_WANTS_COMMIT;
+  engine_known_features(n->e, node_id, m->features & ~temporary, m->shared_features & ~SHARED_ARCHIVE_UNREAD);
 }
