@@ -95,6 +95,10 @@ int withhold_forget(struct env *env, const char *dir) {
 
 /* ---- the files of a suspension --------------------------------------------------------------------- */
 
+static enum suspension_cause worse(enum suspension_cause a, enum suspension_cause b) {
+  return a > b ? a : b;
+}
+
 /* A file that cannot be read counts as the worse cause. */
 static enum suspension_cause load_cause(dw_engine *e, const char *name) {
   uint8_t *bytes = NULL;
@@ -207,7 +211,7 @@ void withhold_resume(dw_engine *e, bool has_found_all) {
 void withhold_overrule(dw_engine *e) {
   withhold_end_upstream(e);
   pthread_mutex_lock(&e->node_mu);
-  if (greatest(cause_of(own_suspension(e)), load_cause(e, OWN_FILE)) == CAUSE_UNREAD_ARCHIVE) {
+  if (worse(cause_of(own_suspension(e)), load_cause(e, OWN_FILE)) == CAUSE_UNREAD_ARCHIVE) {
     engine_log(e, DW_LOG_WARN, "this node runs on a copy, and may serve erased keys until it has read its archive");
     set_own_suspension(e, NULL, CAUSE_NONE);
   }
@@ -249,7 +253,7 @@ static bool inherit(dw_engine *e, enum suspension_cause cause, uint64_t resumed_
     update_suspension(e);
   }
   engine_unlock(e);
-  if (follows) save_cause(e, UPSTREAM_FILE, greatest(before, cause), cause > before);
+  if (follows) save_cause(e, UPSTREAM_FILE, worse(before, cause), cause > before);
   return follows;
 }
 
@@ -344,8 +348,7 @@ bool withhold_is_suspended(const dw_engine *e) {
 /* One kind of suspension can replace the other between the two reads, which must not look like its end. */
 enum suspension_cause withhold_cause(dw_engine *e) {
   if (!withhold_is_suspended(e)) return CAUSE_NONE;
-  const enum suspension_cause cause = greatest(cause_of(own_suspension(e)), inherited_cause(e));
-  return cause ? cause : CAUSE_UNREAD_ARCHIVE;
+  return worse(worse(cause_of(own_suspension(e)), inherited_cause(e)), CAUSE_UNREAD_ARCHIVE);
 }
 
 int withhold_check_role(const dw_engine *e) {
