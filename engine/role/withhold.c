@@ -99,11 +99,19 @@ static enum suspension_cause worse(enum suspension_cause a, enum suspension_caus
   return a > b ? a : b;
 }
 
+static int find_file(dw_engine *e, const char *name, bool *exists) {
+  char *path = path_join(e->dir, name);
+  const int rc = path ? e->env->ops->exists(e->env, path, exists) : DW_NO_MEMORY;
+  free(path);
+  return rc;
+}
+
 /* A file that cannot be read counts as the worse cause. */
 static enum suspension_cause load_cause(dw_engine *e, const char *name) {
   uint8_t *bytes = NULL;
   size_t n = 0;
-  if (!e->env->ops->place) return CAUSE_NONE;
+  bool exists = false;
+  if (!e->env->ops->place || (find_file(e, name, &exists) == DW_OK && !exists)) return CAUSE_NONE;
   char *path = path_join(e->dir, name);
   const int rc = path ? env_read_file(e->env, path, FILE_MAX_BYTES, &bytes, &n) : DW_NO_MEMORY;
   free(bytes);
@@ -305,21 +313,23 @@ static void resume_after_upstream(dw_engine *e, dw_lsn commit_lsn, uint64_t as_o
   if (has_caught_up && engine_replica_sync(e, NULL) == DW_OK) withhold_end_upstream(e);
 }
 
-static void load_suspension(dw_engine *e) {
-  if (!load_cause(e, UPSTREAM_FILE)) return;
+static int load_suspension(dw_engine *e) {
+  bool exists = false;
+  const int rc = find_file(e, UPSTREAM_FILE, &exists);
+  if (!exists) return rc;
   engine_lock(e);
   e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
   update_suspension(e);
   engine_unlock(e);
   if (is_primary(e)) withhold_note_own_epoch(e);
+  return rc;
 }
 
 /* Like copy detection, this applies only to real directories. */
 int withhold_open(dw_engine *e) {
   if (!e->env->ops->place) return DW_OK;
   const int rc = load_withheld(e);
-  if (rc == DW_OK) load_suspension(e);
-  return rc;
+  return rc ? rc : load_suspension(e);
 }
 
 void withhold_refuse_followers(dw_engine *e, bool refuses) {
