@@ -147,7 +147,8 @@ if(ENGINE_SOURCES)
   dw_layer(dw_engine ${ENGINE_SOURCES})
   target_include_directories(dw_engine SYSTEM PRIVATE ${ROCKSDB_INCLUDE})
   # RocksDB may be built without RTTI, and its C++ headers are not clean under our warnings.
-  set_source_files_properties(engine/store/rocksdb/encrypted_file_system.cc engine/store/rocksdb/store_env.cc PROPERTIES
+  set_source_files_properties(engine/store/rocksdb/encrypted_file_system.cc engine/store/rocksdb/store_env.cc
+    engine/store/rocksdb/lazy_statics.cc PROPERTIES
     COMPILE_OPTIONS "-fno-rtti;-fno-sanitize=vptr")
   list(APPEND DW_LAYERS dw_engine)
 endif()

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "engine/store/rocksdb/exception_guard.h"
+#include "engine/store/rocksdb/lazy_statics.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -163,17 +164,31 @@ static void in_child(void) {
 
 /* ---- exit ---------------------------------------------------------------------------------------- */
 
-/* Registered just after RocksDB's own destructors, so it runs just before them. */
+static void cancel_background_work(bool waits) {
+  pthread_mutex_lock(&mu);
+  for (const struct open_store *s = stores; s; s = s->next) rocksdb_cancel_all_background_work(s->db, waits);
+  pthread_mutex_unlock(&mu);
+}
+
+/* Registered just after RocksDB's own destructors, so it runs just before them. One of those joins the pool's threads,
+ * but only after others have destroyed what a flush or compaction uses. */
 static void before_destructors(void) {
   if (orphan) { /* they would wait for threads that only the parent has */
     fflush(NULL);
     _exit(exit_status);
   }
   exit_guard_close();
-  pthread_mutex_lock(&mu);
-  for (const struct open_store *s = stores; s; s = s->next) rocksdb_cancel_all_background_work(s->db, 0);
-  pthread_mutex_unlock(&mu);
+  cancel_background_work(false); /* this ends the calls that wait for it */
   exit_guard_wait(EXIT_MS);
+  cancel_background_work(true);
+}
+
+/* mu held. */
+static void watch_exit(void) {
+  if (watches_exit) return;
+  lazy_statics_create();
+  atexit(before_destructors);
+  watches_exit = true;
 }
 
 /* ---- calls --------------------------------------------------------------------------------------- */
@@ -246,8 +261,7 @@ int process_open(const rocksdb_options_t *options, const char *dir, bool read_on
   if (call.db) {
     *s = (struct open_store){stores, call.db};
     stores = s;
-    if (!watches_exit) atexit(before_destructors);
-    watches_exit = true;
+    watch_exit();
   } else {
     free(s);
   }

@@ -44,11 +44,11 @@ static void teardown(void) {
     _exit(99);                                                                                                         \
   } while (0)
 
-/* Its exit status; -1: a signal ended it. */
+/* Returns its exit status, or the negative number of the signal that has ended it. */
 static int status_of(pid_t child) {
   int status;
   AWAIT("the child's end", waitpid(child, &status, WNOHANG) == child);
-  return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+  return WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
 }
 
 static pid_t fork_now(void) {
@@ -139,7 +139,7 @@ START_TEST(nor_does_it_once_its_parent_was_killed) {
   }
   ck_assert_int_eq(read(line[0], &worker, sizeof worker), sizeof worker);
   kill(server, SIGKILL);
-  ck_assert_int_eq(status_of(server), -1);
+  ck_assert_int_eq(status_of(server), -SIGKILL);
   dw_engine *e;
   int rc = DW_LOCKED; /* for the moment that the child's own handler takes */
   AWAIT("the lock", (rc = dw_open(dir, &opt, &e)) != DW_LOCKED);
@@ -341,6 +341,34 @@ START_TEST(exit_while_other_threads_read_and_write_ends_well) {
 }
 END_TEST
 
+static atomic_bool counts_destructors;
+static atomic_uint late_destructors;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): C++ registers its destructors with this */
+__attribute__((visibility("default"))) int __cxa_atexit(void (*destroy)(void *), void *object, void *library) {
+  int (*real)(void (*)(void *), void *, void *);
+  Dl_info from;
+  *(void **)&real = dlsym(RTLD_NEXT, "__cxa_atexit");
+  if (counts_destructors && dladdr(library, &from) && strstr(from.dli_fname, "librocksdb")) late_destructors++;
+  return real(destroy, object, library);
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+/* Such a destructor would run before the engine's exit handler has stopped the other threads. */
+START_TEST(rocksdb_registers_no_destructor_after_the_first_open) {
+  dw_engine *e;
+  dw_iter *it;
+  ck_assert_int_eq(dw_open(dir, &opt, &e), DW_OK);
+  counts_destructors = true;
+  for (int i = 0; i < 10; i++) ck_assert_int_eq(write_much(e), DW_OK); /* enough for a compaction */
+  ck_assert_int_eq(dw_iter_create(e, NULL, &it), DW_OK);
+  for (dw_iter_seek(it, "", 0); dw_iter_valid(it);) dw_iter_next(it);
+  dw_iter_destroy(it);
+  ck_assert_int_eq(dw_close(e), DW_OK);
+  ck_assert_uint_eq(late_destructors, 0);
+}
+END_TEST
+
 static void *open_and_close(void *arg) {
   char own[340];
   snprintf(own, sizeof own, "%s/%u", root, (unsigned)(uintptr_t)arg);
@@ -376,6 +404,7 @@ int main(void) {
   tcase_add_test(c, an_engine_stays_the_parents_and_a_child_is_told_so);
   tcase_add_test(c, a_child_finds_free_what_other_threads_held_to_open);
   tcase_add_test(c, exit_while_other_threads_read_and_write_ends_well);
+  tcase_add_test(c, rocksdb_registers_no_destructor_after_the_first_open);
   tcase_add_test(c, exit_while_other_threads_open_and_close_ends_well);
   suite_add_tcase(s, c);
   return check_main(s);
