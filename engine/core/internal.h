@@ -69,6 +69,7 @@
 #include "engine/modules/modules.h"
 #include "engine/role/epochs.h"
 #include "engine/role/history.h"
+#include "engine/role/withhold.h"
 #include "engine/store/readers.h"
 #include "engine/store/write_pacing.h"
 #include "wal/base/thread_pool.h"
@@ -143,7 +144,8 @@ struct tenure {
   atomic_uint_fast64_t withheld_lsn;    /* withhold.h; 0 unless the data is withheld or suspended. Read without mu */
   char withheld_why[400];               /* constant while it is withheld */
   _Atomic(const char *) suspended_why;
-  const char *own_suspension;  /* the reason that withhold_suspend was given, or NULL */
+  struct suspension own_suspension;
+  enum suspension_cause upstream_cause; /* the worst one since the upstream node has caused a suspension */
   uint64_t upstream_resumed_ns; /* 0 unless the upstream node has caused a suspension; UINT64_MAX until it has resumed */
   dw_lsn upstream_resumed_lsn; /* the primary's commit LSN after that time, or UINT64_MAX while that is unknown */
   atomic_bool refuses_checkpoints, refuses_followers;

@@ -990,7 +990,7 @@ enum {
   DW_PROBLEM_REMOVED = 1 << 19, /* this node was removed from the cluster; it no longer replicates and cannot be promoted */
   DW_PROBLEM_STORE_DAMAGED = 1 << 20, /* a file of the store is corrupt or unreadable, so reads of some keys fail */
   DW_PROBLEM_COMMIT_STALLED = 1 << 21, /* a primary's writes have made no progress for 5 s, and no other problem explains it */
-  DW_PROBLEM_KEYS_SUSPENDED = 1 << 22 /* this node runs on a copy, and serves no keys until a lost erasure is applied again */
+  DW_PROBLEM_KEYS_SUSPENDED = 1 << 22 /* this node runs on a copy, and serves no keys while it may lack an erasure */
 };
 
 /* Returns the bits of all that is wrong, 0: nothing. text (may be NULL) gets the reasons, most serious first, at most `cap` bytes

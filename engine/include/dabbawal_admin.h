@@ -82,10 +82,11 @@ typedef struct {
 DW_API int dw_history_get(dw_engine *, dw_history *);
 
 /* Declares that the data directory is an older copy of itself, for example after a disk snapshot was rolled back. The
- * engine cannot detect that. A primary records a gap, and applies disputed erasures. A follower is unverified until it
- * has caught up. Any thread may call these; they wait for the disk. Prefer dw_declare_copy_dir before dw_open, because
- * an open primary decides prepared transactions within a second. Errors: DW_INVALID, DW_IO, DW_NO_SPACE, DW_NO_MEMORY,
- * DW_READ_ONLY, and DW_LOCKED if `dir` is open. */
+ * engine cannot detect that. A primary records a gap. A follower is unverified until it has caught up. A node that
+ * cannot read its archive within 3 s suspends its keys. A suspended primary instead applies disputed erasures, or
+ * serves without its archive. Any thread may call these; they wait for the disk. Prefer dw_declare_copy_dir before
+ * dw_open, because an open primary decides prepared transactions within a second. Errors: DW_INVALID, DW_IO,
+ * DW_NO_SPACE, DW_NO_MEMORY, DW_READ_ONLY, and DW_LOCKED if `dir` is open. */
 DW_API int dw_declare_copy(dw_engine *);
 DW_API int dw_declare_copy_dir(const char *dir);
 

@@ -24,6 +24,20 @@ char *path_join(const char *dir, const char *name) {
   return path;
 }
 
+int state_file_exists(struct env *env, const char *dir, const char *name, bool *exists) {
+  char *path = path_join(dir, name);
+  const int rc = path ? env->ops->exists(env, path, exists) : DW_NO_MEMORY;
+  free(path);
+  return rc;
+}
+
+int state_file_delete(struct env *env, const char *dir, const char *name) {
+  char *path = path_join(dir, name);
+  const int rc = path ? env->ops->unlink(env, path) : DW_NO_MEMORY;
+  free(path);
+  return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : env->ops->sync_dir(env, dir);
+}
+
 char *path_generation(const char *dir, const char *prefix, uint32_t generation) {
   char name[64];
   snprintf(name, sizeof name, "%s-%06u", prefix, generation);

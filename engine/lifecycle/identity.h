@@ -70,6 +70,9 @@ int store_dir_present(struct env *, const char *dir, uint32_t generation, char *
 
 /* malloc'd "dir/name"; NULL: no memory (message set). */
 char *path_join(const char *dir, const char *name);
+/* These act on the file `name` in `dir`, and return DW_NO_MEMORY or the environment's errors. */
+int state_file_exists(struct env *, const char *dir, const char *name, bool *exists);
+int state_file_delete(struct env *, const char *dir, const char *name); /* durably; DW_OK if it does not exist */
 /* malloc'd "dir/prefix-%06u". */
 char *path_generation(const char *dir, const char *prefix, uint32_t generation);
 /* malloc'd: a store that was opened anew, and one that is being made. */

@@ -159,6 +159,15 @@ void *engine_archiver(dw_engine *e) {
   return e->archiving.archiver;
 }
 
+void engine_set_copy_check(dw_engine *e, void (*check)(void *archiver)) {
+  e->archiving.check_copy = check;
+}
+
+void engine_check_copy(dw_engine *e) {
+  void *archiver = engine_archiver(e);
+  if (archiver) e->archiving.check_copy(archiver);
+}
+
 /* For a node that runs without an archive, any archive counts. */
 int engine_archive_met(dw_engine *e, bool *yes) {
   char path[4096];

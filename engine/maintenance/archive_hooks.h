@@ -1,6 +1,6 @@
 /* The engine's support for the archiver (replication/archive/). The engine provides its committed log, retains log
  * that is not archived yet, and reports the archive's status. The functions may be called from any thread, and only
- * engine_await_archived_records waits for the archive. */
+ * engine_await_archived_records and engine_check_copy wait for the archive. */
 #ifndef DW_ENGINE_MAINTENANCE_ARCHIVE_HOOKS_H
 #define DW_ENGINE_MAINTENANCE_ARCHIVE_HOOKS_H
 
@@ -70,10 +70,12 @@ int engine_note_archive_met(dw_engine *);
 struct service;
 void engine_set_archiver(dw_engine *, void *, struct service *thread);
 void *engine_archiver(dw_engine *);
+/* Sets what engine_check_copy calls. Call it before engine_set_archiver. */
+void engine_set_copy_check(dw_engine *, void (*check)(void *archiver));
 
 /* ---- inside the engine ----------------------------------------------------------------------- */
 
-struct archiving { /* guarded by the engine's mutex, except for `archiver` and `thread` */
+struct archiving { /* guarded by the engine's mutex, except for the last three fields */
   struct archived archived;
   struct archive_gaps gaps;
   uint64_t headroom_bytes, bytes_per_s;
@@ -81,7 +83,11 @@ struct archiving { /* guarded by the engine's mutex, except for `archiver` and `
   bool is_overdue; /* a wait for the records has timed out since the last report */
   _Atomic(void *) archiver;
   struct service *thread;
+  void (*check_copy)(void *archiver);
 };
+/* For a running node that has just learned that it is a copy. Returns once the node has dealt with the erasures in its
+ * archive, or has suspended its keys. The caller must not hold the engine's mutex. */
+void engine_check_copy(dw_engine *);
 struct retention_in;
 struct space;
 void archiving_retention(dw_engine *, struct retention_in *); /* fills in the archive's retention fields */

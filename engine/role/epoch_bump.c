@@ -68,7 +68,10 @@ static int begin_above(dw_engine *e, uint64_t above, dw_history_gap gap, bool de
 }
 
 int engine_begin_above(dw_engine *e, uint64_t above) {
-  return begin_above(e, above, DW_GAP_COPY, false);
+  const uint64_t gap_epoch = history_gap_epoch(e);
+  const int rc = begin_above(e, above, DW_GAP_COPY, false);
+  if (rc == DW_OK && history_gap_epoch(e) != gap_epoch) engine_check_copy(e);
+  return rc;
 }
 
 static int begin_next(dw_engine *e, dw_history_gap gap) {

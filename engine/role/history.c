@@ -83,9 +83,7 @@ static void set_unverified(dw_engine *e) {
 
 int history_open(dw_engine *e) {
   bool exists = false;
-  char *path = path_join(e->dir, FILE_NAME);
-  const int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
-  free(path);
+  const int rc = state_file_exists(e->env, e->dir, FILE_NAME, &exists);
   if (exists) set_unverified(e);
   e->history.opened_declared = history_declared(e);
   return rc;
@@ -120,12 +118,10 @@ int history_suspect(dw_engine *e) {
 
 /* A file that survives makes the next opening too cautious, which is safe. */
 static void end_unverified(dw_engine *e) {
-  char *path = path_join(e->dir, FILE_NAME);
   pthread_mutex_lock(&e->node_mu);
-  if (path && e->env->ops->unlink(e->env, path) == DW_OK) (void)e->env->ops->sync_dir(e->env, e->dir);
+  (void)state_file_delete(e->env, e->dir, FILE_NAME);
   e->history.unverified = false;
   pthread_mutex_unlock(&e->node_mu);
-  free(path);
 }
 
 void history_caught_up(dw_engine *e, uint64_t as_of_ns) {
@@ -162,16 +158,19 @@ int dw_declare_copy(dw_engine *e) {
   if (engine_ours(e)) return DW_INVALID;
   if (e->read_only) return dw_fail(DW_READ_ONLY, "nothing was done: this engine was opened read-only");
   const unsigned call = engine_call_begin(e);
+  const bool was_suspended = withhold_is_suspended(e); /* only then does the operator overrule a suspension */
   int rc = history_suspect(e);
   engine_lock(e);
   const bool writes = is_primary(e) && !e->tenure.fenced;
   engine_unlock(e);
   if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK) {
     e->history.declared_epoch = history_gap_epoch(e);
-    withhold_overrule(e);
+    if (was_suspended) withhold_overrule(e);
   }
+  const struct dw_message why = dw_error_keep();
+  if (!was_suspended) engine_check_copy(e);
   engine_call_end(e, call);
-  return rc;
+  return dw_fail_again(rc, &why);
 }
 
 int dw_declare_copy_dir(const char *dir) {

@@ -16,6 +16,13 @@
 /* A later cause is worse. */
 enum suspension_cause { CAUSE_NONE, CAUSE_UNREAD_ARCHIVE, CAUSE_MISSING_ERASURE };
 
+/* Is zero while a node has no suspension of its own. */
+struct suspension {
+  const char *why; /* static */
+  enum suspension_cause cause;
+  bool awaits_archive;
+};
+
 #define NODE_KEYS_SUSPENDED 0x1u /* is reported along with the features that a node supports */
 /* Says that the cause is CAUSE_UNREAD_ARCHIVE. It is reported along with the shared features, because the others have
  * no free flag. Older releases omit and ignore it. */
@@ -44,7 +51,8 @@ void withhold_overrule(dw_engine *);
 void withhold_note_copy(dw_engine *);    /* this node has begun an epoch on a copy */
 bool withhold_is_unchecked(dw_engine *); /* true if DIR/UNCHECKED exists; reads that file */
 bool withhold_is_suspended(const dw_engine *);
-enum suspension_cause withhold_cause(dw_engine *); /* may read a file while the keys are suspended */
+enum suspension_cause withhold_cause(dw_engine *);
+bool withhold_is_inherited(dw_engine *); /* true if an upstream node's suspension still applies to this node */
 /* A copy refuses followers while it does not know whether it must suspend its keys. A suspension ends that too. */
 void withhold_refuse_followers(dw_engine *, bool refuses);
 bool withhold_refuses_followers(const dw_engine *);
@@ -52,7 +60,7 @@ bool withhold_refuses_followers(const dw_engine *);
  * can therefore refuse to create checkpoints, with DW_STALE, until it resumes. A primary that awaits its archive does.
  */
 void withhold_refuse_checkpoints(dw_engine *, bool refuses);
-int withhold_check_checkpoint(const dw_engine *);
+int withhold_check_checkpoint(dw_engine *);
 
 /* Returns DW_STALE while the data is withheld or suspended. Takes no lock, so the engine's mutex may be held. */
 int withhold_check(const dw_engine *);
@@ -68,5 +76,13 @@ void withhold_note_own_epoch(dw_engine *); /* this node has begun an epoch */
 void withhold_end_upstream(dw_engine *);
 /* Reports that this follower streams from a primary that had this commit LSN at that monotonic time or later. */
 void withhold_note_primary(dw_engine *, dw_lsn commit_lsn, uint64_t as_of_ns);
+
+/* ---- between withhold.c and suspension.c ---- */
+
+#define WITHHELD_LSN_SUSPENDED UINT64_MAX /* in place of the LSN, so that a read needs only one test */
+dw_lsn withhold_lsn(const dw_engine *);   /* 0 unless the data is withheld */
+int suspension_open(dw_engine *);
+void suspension_note_primary(dw_engine *, dw_lsn commit_lsn, uint64_t as_of_ns);
+void suspension_end_withholding(dw_engine *); /* requires node_mu; the keys may stay suspended */
 
 #endif

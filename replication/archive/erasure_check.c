@@ -10,13 +10,15 @@
 #include "engine/role/history.h"
 #include "engine/role/quorum.h"
 #include "engine/role/withhold.h"
+#include "replication/archive/backup/loss_detect.h"
+#include "replication/archive/log/archiver_run.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define FIRST_ANSWER_NS (3 * NS_PER_S)
 #define OPENING_SEARCH_NS (60 * NS_PER_S)
 #define RETRY_NS NS_PER_S
-#define REPAIR_POLL_NS (10 * NS_PER_S) /* between searches of a node that serves despite an undecodable record */
+#define REPAIR_POLL_NS (10 * NS_PER_S) /* between searches of a node that serves despite an incomplete one */
 #define POLL_NS (200 * NS_PER_MS)
 
 #define APPLYING                                                                                                       \
@@ -184,7 +186,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
     /* An archive that has never shown an erasure may not be the one that the former upstream node has searched. */
-    if (has_searched && c->has_found_erasure && !lost.beyond_log && !lost.doubtful[0]) withhold_end_upstream(e);
+    if (has_found_all(c) && c->has_found_erasure && !lost.beyond_log && !lost.doubtful[0]) withhold_end_upstream(e);
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
     if (!awaits_operator(c, &lost)) suspend_for_erasure(c, APPLYING, false);
     again_ns = RETRY_NS;
@@ -192,10 +194,12 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
   buf_free(&lost.set.bytes);
   if (again_ns) return again_ns;
-  if (c->searched && !c->has_unreadable) c->checks_opening = false;
+  if (has_found_all(c)) c->checks_opening = false;
   buf_free(&c->asked.bytes);
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
-  withhold_resume(e, has_found_all(c));
+  /* A search that has succeeded must not suspend the keys only because another one is due. */
+  const bool is_complete = has_found_all(c);
+  if (is_complete || !has_searched || c->has_unreadable || withhold_is_suspended(e)) withhold_resume(e, is_complete);
   if (!withhold_is_suspended(e)) c->has_found_erasure = false;
   return 0;
 }
@@ -215,25 +219,46 @@ static bool is_new_archive(dw_engine *e) {
   return engine_archive_met(e, &is_known) == DW_OK && !is_known;
 }
 
+/* An archive that has lost objects may have lost erasures, which matters only after a rollback. The marker is read
+ * first, because a node records a loss before it puts the marker back. That node may belong to another cluster. */
+static int find_loss(struct erasure_check *c, struct dw_message *why) {
+  dw_engine *e = c->engine;
+  struct loss_name record = {0};
+  bool lacks_marker = false;
+  const bool may_be_copy = c->is_candidate || history_unverified(e) || withhold_is_inherited(e);
+  if (!may_be_copy && !c->has_unreadable && !withhold_is_unchecked(e)) return DW_OK;
+  int rc = loss_marker_missing(c->bucket, &lacks_marker);
+  if (rc == DW_OK && lacks_marker && is_new_archive(e)) return archiver_initialize(e, c->bucket);
+  if (rc == DW_OK && !lacks_marker) rc = loss_record_find_any(c->bucket, &record);
+  if (rc == DW_OK && (lacks_marker || record.text[0]))
+    snprintf(why->text, sizeof why->text,
+             "the archive has lost objects, and may have lost erasures. Put them back if you can. Then delete %s from "
+             "the archive",
+             lacks_marker ? "every CLUSTER.loss" : record.text);
+  return rc;
+}
+
 /* A failure keeps what the last search has found. */
 static int search(struct erasure_check *c) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
   const uint64_t declared_epoch = history_declared_epoch(c->engine);
   struct buf found = {0};
-  struct dw_message unreadable = {0};
+  struct dw_message loss = {0}, unreadable = {0};
   set_phase(c, CHECK_ASKING);
   int rc = archive_erasures_find(c->bucket, &cluster, &(struct hash128){{0}});
   /* The archiver would initialize a new archive only after the node has opened. */
-  if (rc && rc != DW_NOT_FOUND && is_new_archive(c->engine)) rc = bucket_begin(c->bucket);
+  if (rc && rc != DW_NOT_FOUND && is_new_archive(c->engine)) rc = archiver_initialize(c->engine, c->bucket);
   if (rc && rc != DW_NOT_FOUND) return rc;
   set_phase(c, CHECK_READING);
-  rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found, &unreadable);
+  rc = find_loss(c, &loss);
+  if (rc == DW_OK) rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found, &unreadable);
   buf_free(rc ? &found : &c->missing);
   if (rc) return rc;
   if (unreadable.text[0] && !c->has_unreadable)
     engine_log(c->engine, DW_LOG_WARN,
                "cannot read an archived erasure that this node lacks, so its keys may be back: %s", unreadable.text);
-  c->has_unreadable = unreadable.text[0];
+  if (loss.text[0] && !c->has_unreadable) engine_log(c->engine, DW_LOG_WARN, "%s", loss.text);
+  c->has_unreadable = unreadable.text[0] || loss.text[0];
   c->missing = found;
   c->declared_epoch = declared_epoch;
   return DW_OK;
@@ -257,7 +282,7 @@ static void run(void *arg) {
     if ((c->searched < request || erasure_set_count(&c->asked) || c->has_unreadable) && search(c) == DW_OK)
       c->searched = request;
     set_phase(c, CHECK_ACTING);
-    again_ns = act(c, c->searched == request && !c->has_unreadable);
+    again_ns = act(c, c->searched == request);
     if (c->searched < request) again_ns = RETRY_NS;
     pthread_mutex_lock(&c->mu);
     c->phase = CHECK_IDLE;
@@ -341,6 +366,10 @@ void erasure_check_poll(struct erasure_check *c) {
   pthread_mutex_unlock(&c->mu);
   /* A promotion that has begun before this service does not report its end. */
   if (engine_is_primary(c->engine) && withhold_is_suspended(c->engine)) service_wake(&c->thread);
+}
+
+void erasure_check_running_copy(struct erasure_check *c) {
+  await_search(c, true, FIRST_ANSWER_NS, true);
 }
 
 void erasure_check_before_promotion(struct erasure_check *c, dw_history_gap gap) {

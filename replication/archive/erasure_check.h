@@ -27,7 +27,7 @@ struct erasure_check {
   struct node_start start;
   struct buf missing;       /* what the last search has found, until nothing is left to do */
   uint64_t searched;        /* the last request that a search has answered */
-  bool has_unreadable;      /* that search could not decode a record */
+  bool has_unreadable;      /* that search could not decode a record, or the archive has lost objects */
   bool checks_opening;      /* it opened as the primary, and has not yet acted on a search */
   bool has_found_erasure;   /* the node has suspended its keys for a record in this archive */
   bool has_logged_failure;  /* the last attempt to apply erasures has failed */
@@ -52,6 +52,8 @@ void erasure_check_init(struct erasure_check *, dw_engine *, struct bucket *);
  * withhold_refuse_followers. Has the errors of service_start. */
 int erasure_check_start(struct erasure_check *);
 void erasure_check_poll(struct erasure_check *); /* begins a search if one is due, and does not wait for it */
+/* Call it when a running node learns that it is a copy. Suspends the keys unless a search succeeds within 3 seconds. */
+void erasure_check_running_copy(struct erasure_check *);
 /* Call them around a promotion. The first waits up to 3 seconds if the promotion may lose an erasure. */
 void erasure_check_before_promotion(struct erasure_check *, dw_history_gap);
 void erasure_check_after_promotion(struct erasure_check *);

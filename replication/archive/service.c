@@ -80,6 +80,11 @@ static void run_maintenance(void *arg) {
   }
 }
 
+static void check_copy(void *arg) {
+  struct archive_service *s = arg;
+  erasure_check_running_copy(&s->erasure_check);
+}
+
 int archive_service_start(dw_engine *e) {
   const dw_options *opt = engine_options(e);
   if (!opt->archive) return DW_OK;
@@ -100,6 +105,7 @@ int archive_service_start(dw_engine *e) {
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &s->archive_maintenance.bucket);
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &erasures_bucket);
   erasure_check_init(&s->erasure_check, e, erasures_bucket);
+  engine_set_copy_check(e, check_copy);
   engine_set_archiver(e, s, &s->archiver_thread); /* first, because a promotion can already begin */
   if (rc == DW_OK) rc = erasure_check_start(&s->erasure_check);
   if (rc == DW_OK) rc = service_start(&s->maintenance_thread, run_maintenance, s, "dw-keeper");

@@ -1,8 +1,7 @@
 /* The threads that a node runs when dw_options.archive is set. One uploads the log (archiver_run.h) and another does
  * maintenance (maintenance.h), so that a merge or a base backup never delays uploads. A third searches for lost
- * erasures (erasure_check.h). Apart from these threads, only an erasure, a start and the promotion of a copy wait for
- * the archive.
- */
+ * erasures (erasure_check.h). Apart from these threads, only an erasure, a start, and the promotion or discovery of a
+ * copy wait for the archive. */
 #ifndef DW_ARCHIVE_SERVICE_H
 #define DW_ARCHIVE_SERVICE_H
 

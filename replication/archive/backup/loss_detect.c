@@ -42,6 +42,19 @@ int loss_record_write(struct bucket *bucket, const struct hash128 *cluster, uint
   return bucket_put(bucket, loss_record_name(cluster).text, line, strlen(line));
 }
 
+static int see_record(void *found, const struct bucket_entry *entry) {
+  const char *at = entry->name;
+  struct hash128 cluster;
+  if (archive_name_hash(&at, '.', &cluster) && strcmp(loss_record_name(&cluster).text, entry->name) == 0)
+    *(struct loss_name *)found = loss_record_name(&cluster);
+  return DW_OK;
+}
+
+int loss_record_find_any(struct bucket *bucket, struct loss_name *found) {
+  *found = (struct loss_name){0};
+  return bucket_list_folders(bucket, "", see_record, found);
+}
+
 int loss_marker_missing(struct bucket *bucket, bool *missing) {
   struct buf byte = {0};
   const int rc = bucket_get_range(bucket, BUCKET_MARK, 0, 1, &byte);

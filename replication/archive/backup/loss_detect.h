@@ -23,6 +23,8 @@ struct loss_name loss_record_name(const struct hash128 *cluster);
 int loss_record_read(struct bucket *, const struct hash128 *cluster, char text[LOSS_TEXT_BYTES]);
 /* Writes the loss record. An existing record is kept, because it has the time of the first loss. */
 int loss_record_write(struct bucket *, const struct hash128 *cluster, uint64_t wall_ns, const char *what);
+/* Returns the name of some cluster's loss record, or "" if there is none. */
+int loss_record_find_any(struct bucket *, struct loss_name *found);
 /* Checks for the marker object with one request. In a directory, a missing marker is an error instead, because the
  * disk may not be mounted. */
 int loss_marker_missing(struct bucket *, bool *missing);

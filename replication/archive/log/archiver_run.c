@@ -6,8 +6,10 @@
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/role/removed.h"
+#include "engine/role/withhold.h"
 #include "replication/archive/log/catalog.h"
 #include "wal/base/service/clock.h"
+#include "wal/base/status.h"
 
 void archiver_runner_init(struct archiver_runner *d, dw_engine *e, struct bucket *bucket,
                           const struct archiver_config *config) {
@@ -22,12 +24,22 @@ void archiver_runner_free(struct archiver_runner *d) {
 
 /* ---- listing ---- */
 
+/* A follower learns of its primary's suspension before it gets its first epoch. */
+int archiver_initialize(dw_engine *e, struct bucket *bucket) {
+  if (!engine_epochs(e, NULL, 0)) return dw_fail(DW_STALE, "this node has no data yet");
+  if (!withhold_is_inherited(e)) return bucket_begin(bucket);
+  struct buf byte = {0};
+  const int rc = bucket_get_range(bucket, BUCKET_MARK, 0, 1, &byte);
+  buf_free(&byte);
+  return rc ? dw_fail_prefix(rc, "this node has inherited a suspension, so it initializes no new archive") : DW_OK;
+}
+
 /* Initializes the archive only if this node has never used it. After that, an empty directory means that the disk is
  * not mounted. */
 static int meet(struct archiver_runner *d) {
   int rc = d->met ? DW_OK : engine_archive_met(d->engine, &d->met);
   if (rc || d->met) return rc;
-  rc = bucket_begin(d->bucket);
+  rc = archiver_initialize(d->engine, d->bucket);
   if (rc == DW_OK) rc = engine_note_archive_met(d->engine);
   d->met = rc == DW_OK;
   return rc;

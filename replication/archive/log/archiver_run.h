@@ -24,4 +24,9 @@ void archiver_runner_free(struct archiver_runner *);
  * are reported in the engine's status and log, and are retried. */
 uint64_t archiver_runner_step(struct archiver_runner *);
 
+/* Calls bucket_begin for a node that has never used this archive; any thread may. A follower of a suspended node only
+ * reads the marker: that node may be waiting for an archive that is not mounted, and a new marker would make it look
+ * like one without erasures. Returns the bucket's errors, or DW_STALE if the follower cannot know that yet. */
+int archiver_initialize(dw_engine *, struct bucket *);
+
 #endif

@@ -14,6 +14,7 @@
 #include "replication/cli/shards/owners.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
+#include "replication/server/status/status_fields.h"
 #include "wal/base/rfc3339.h"
 #include "wal/format.h"
 
@@ -137,11 +138,21 @@ static int declare_directory(const char *dir) {
   return rc ? cli_fail("declare-copy", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
+/* The declaration stands even if the status cannot be read. */
+static void warn_if_suspended(const struct cli_call *c) {
+  cJSON *status = NULL;
+  (void)cli_request_json(c->address, COMMAND_MS, "DW.STATUS", &status);
+  if (field_find(status, "problems", "problem", "keys-suspended"))
+    fprintf(stderr, "%s serves no keys for now; its log says why\n", c->word[0]);
+  cJSON_Delete(status);
+}
+
 static int declare_copy(struct cli_call *c) {
   const char *where = c->word[0];
   const bool is_path = strchr(where, '/') ? !strstr(where, "://") : access(where, F_OK) == 0;
   const int code = is_path ? declare_directory(where) : cli_ask(c, where, COMMAND_MS, "DW.DECLARECOPY", NULL);
   if (code == EXIT_OK) printf("%s is now treated as a copy that may lack confirmed writes\n", where);
+  if (code == EXIT_OK && !is_path) warn_if_suspended(c);
   return code;
 }
 
@@ -188,5 +199,6 @@ cli_table cli_declare_copy = {
    "declare that a node was rolled back to a snapshot",
    "Declares that a data directory is an older copy of itself, which the node cannot detect after a disk or virtual "
    "machine snapshot was rolled back. The node then does not guess decisions about earlier prepared transactions. Run "
-   "it on the directory before you start the node, if you can. On a running primary, it also applies disputed erasures, or stops awaiting the archive. See docs/operations/backup/copying.md.", NO_FLAGS},
+   "it on the directory before you start the node, if you can. On a suspended primary, it applies disputed erasures, or "
+   "serves possibly erased keys without the archive. See docs/operations/backup/copying.md.", NO_FLAGS},
   {0}};

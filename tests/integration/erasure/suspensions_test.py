@@ -12,12 +12,15 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from markers import archive_flags, await_complete, await_record, erase, fill
-from nodes import HOST, await_settled, dabbawal, patiently, peers, preloaded, tool
+from nodes import HOST, Router, await_settled, dabbawal, patiently, peers, preloaded, tool
 from processes import await_, eventually
 from rollbacks import (SECRET, SUSPENDED, UNREAD, archive_away, await_erased, cluster_with_an_erasure, copy_all, delete_disputed, older_follower, overrule, promote, recover_twice, roll_back, start_all)
+from s3_mock import Bucket, start_bucket
 from scenes import BUILD, play, says
 from shard_cli import LOW, shard
 from shard_cluster import Shards
+
+IN_S3 = "--archive", "s3://bucket/emptied", "--archive-interval", "50ms"
 
 
 @contextlib.contextmanager
@@ -57,6 +60,13 @@ def erased_since_the_copy(primary, *followers):
     erasure = await_record(erase(primary, "--prefix", "customer")).name
     roll_back([*followers, primary])
     return erasure
+
+
+def hanging_archive(node, silent):
+    """Returns the flags for an archive at that listening socket."""
+    node.env = {"AWS_ENDPOINT_URL": f"http://{HOST}:{silent.getsockname()[1]}", "no_proxy": "*",
+                "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+    return "--archive", "s3://bucket/hangs"
 
 
 def hide_the_copy(node):
@@ -179,11 +189,10 @@ def a_primary_without_an_archive_can_hand_the_erasure_over(primary, follower):
 def an_archive_that_hangs_does_not_block_a_promotion(primary, follower, other):
     older_follower(primary, follower)
     with socket.create_server((HOST, 0)) as silent:
-        follower.env = {"AWS_ENDPOINT_URL": f"http://{HOST}:{silent.getsockname()[1]}", "no_proxy": "*",
-                        "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
-                        **preloaded(f"{BUILD}/tests/libdwstalls.so"), "DW_STALL_MS": "300"}  # each new thread runs before its creator goes on
+        flags = hanging_archive(follower, silent)
+        follower.env |= {**preloaded(f"{BUILD}/tests/libdwstalls.so"), "DW_STALL_MS": "300"}  # each new thread runs before its creator goes on
         with clock.slowed():  # the copy waits for its archive, and must send no data until then
-            follower.start("--primary", primary.listen, "--archive", "s3://bucket/hangs", wait=False)
+            follower.start("--primary", primary.listen, *flags, wait=False)
             await_("its port", lambda: "listening for followers" in follower.log()[follower.log_start:])
             other.start("--primary", follower.listen).await_log("is searching its archive")
         promote(follower.await_ready())
@@ -398,7 +407,110 @@ def a_running_primary_that_learns_that_it_is_a_copy_waits_for_its_archive(primar
         says(eventually("the suspension", lambda: primary.ask("GET", "customer"), lambda reply: reply != SECRET), *UNREAD)
 
 
-play(a_copy_that_serves_applies_a_record_once_it_is_repaired, a_damaged_record_does_not_end_a_dispute,
+def a_running_primary_that_is_declared_a_copy_waits_for_its_archive(processes, primary, follower):
+    erased_since_the_copy(primary)
+    hide_the_copy(primary)
+    with archive_away():
+        follower.start("--primary", primary.start().listen).await_lsn("applied_lsn", 2)
+        router = Router(processes, primary).start()
+        assert router.call("GET", "customer") == SECRET
+        says(dabbawal("declare-copy", primary.address), "serves no keys for now")
+        says(primary.ask("GET", "customer"), *UNREAD)
+        follower.await_finding("keys-suspended")
+        says(router.ask("GET", "customer"), *SUSPENDED)
+    for server in (primary, follower, router):
+        await_erased(server)
+
+
+def a_running_follower_that_is_declared_a_copy_waits_for_its_archive(primary, follower):
+    hide_the_copy(older_follower(primary, follower))
+    with archive_away():
+        assert follower.start().call("GET", "customer") == SECRET
+        dabbawal("declare-copy", follower.address)
+        says(follower.ask("GET", "customer"), *UNREAD)
+        primary.start()
+        await_erased(follower)
+
+
+def a_declaration_does_not_wait_long_for_an_archive_that_hangs(node):
+    with socket.create_server((HOST, 0)) as silent:
+        node.start(*hanging_archive(node, silent)).set("customer", SECRET)
+        dabbawal("declare-copy", node.address)
+        assert overrule(node).call("GET", "customer") == SECRET
+        node.kill()
+
+
+@clock.controlled()
+def a_declaration_interrupts_nothing_if_the_archive_answers(node):
+    node.start(*archive_flags(node)).await_archived(node.set("other", "stays"))
+    with clock.slowed():
+        for _ in range(10):
+            assert "serves no keys" not in dabbawal("declare-copy", node.address)
+    assert "serves no keys" not in node.stop().log()
+
+
+def empty_the_bucket(node):
+    """Returns the objects. The node is stopped, and has a declared copy from before an erasure."""
+    node.start(*IN_S3).await_archived(node.set("customer", SECRET))
+    copy_all([node])
+    erase(node.start(), "customer")
+    roll_back([node])
+    lost, Bucket.objects = Bucket.objects, {}
+    return lost
+
+
+def put_back(objects, node):
+    def is_acknowledged():  # a node may still report the log that it had missed
+        for name in [name for name in list(Bucket.objects) if name.endswith(".loss")]:
+            del Bucket.objects[name]
+        return node.ask("GET", "customer") is None
+    Bucket.objects.update(objects)
+    await_("the keys", is_acknowledged)
+
+
+def an_emptied_bucket_does_not_count_as_read(primary, follower):
+    start_bucket()
+    lost = empty_the_bucket(primary)
+    says(primary.start().ask("GET", "customer"), *UNREAD)
+    follower.start("--primary", primary.listen, *IN_S3).await_finding("keys-suspended")
+    primary.await_finding("archive-loss")
+    await_("the new marker", lambda: "emptied/dabbawal-archive" in Bucket.objects)
+    says(primary.restart().ask("GET", "customer"), *UNREAD)
+    record = next(name for name in list(Bucket.objects) if name.endswith(".loss"))
+    primary.await_log("the archive has lost objects", record.removeprefix("emptied/"))
+    put_back(lost, primary)
+    await_erased(follower)
+
+
+def another_cluster_in_an_emptied_bucket_does_not_hide_the_loss(node, other):
+    start_bucket()
+    other.start(*IN_S3).await_archived(other.set("other", "stays"))
+    other.stop()
+    lost = empty_the_bucket(node)
+    other.start()
+    await_("the new marker", lambda: "emptied/dabbawal-archive" in Bucket.objects)
+    says(node.start().ask("GET", "customer"), *UNREAD)
+    put_back(lost, node)
+
+
+def a_new_follower_does_not_replace_the_archive_that_its_primary_awaits(primary, follower):
+    """The directory looks like a disk that is not mounted."""
+    erased_since_the_copy(primary)
+    with archive_away():
+        follower.start("--primary", primary.start().listen, *archive_flags(primary)).await_lsn("applied_lsn", 2)
+        primary.kill()
+        promote(follower)
+        says(follower.ask("GET", "customer"), *UNREAD)
+        says(follower.restart().ask("GET", "customer"), *UNREAD)
+        assert not any(pathlib.Path("archive").iterdir())
+    await_erased(follower)
+
+
+play(a_running_primary_that_is_declared_a_copy_waits_for_its_archive, a_running_follower_that_is_declared_a_copy_waits_for_its_archive,
+     a_declaration_does_not_wait_long_for_an_archive_that_hangs, a_declaration_interrupts_nothing_if_the_archive_answers,
+     an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_bucket_does_not_hide_the_loss,
+     a_new_follower_does_not_replace_the_archive_that_its_primary_awaits,
+     a_copy_that_serves_applies_a_record_once_it_is_repaired, a_damaged_record_does_not_end_a_dispute,
      an_inspection_without_the_archive_does_not_count_as_a_search, a_promoted_follower_serves_once_its_archive_shows_no_erasure,
      a_follower_that_lacked_an_erasure_needs_no_archive_to_receive_it, a_running_primary_that_learns_that_it_is_a_copy_waits_for_its_archive,
      a_confirmed_copy_of_a_shard_still_waits_for_its_archive,
