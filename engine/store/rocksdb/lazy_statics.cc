@@ -18,6 +18,7 @@ void lazy_statics_create(void) {
     Options options;
     options.env = memory.get();
     options.table_factory.reset(NewBlockBasedTableFactory(table));
+    options.table_factory->ValidateOptions(options, options).PermitUncheckedError(); /* a read-only open skips this */
     SstFileWriter writer(EnvOptions(), options);
     if (writer.Open("/table").ok() && writer.Put("key", "value").ok() && writer.Finish().ok())
       SstFileReader(options).Open("/table").PermitUncheckedError();
