@@ -286,7 +286,13 @@ static int run_on_node(struct cli_call *c) {
 }
 
 static int run(struct cli_call *c) {
+  const struct verb *verb = c->command->data;
+  /* First, because the first user locks this command out too. */
+  const bool lacks_login = all_shards_flag && verb->run == user_add && all_shards_lack_login(c->word[0]);
   const int code = all_shards_if_asked(c, run_on_node);
+  if (code == EXIT_OK && lacks_login && fflush(stdout) == 0)
+    fprintf(stderr, "The shards now need a login to each other. Until you run 'dabbawal shard login', no slots can "
+                    "move, and a primary that restarts serves no keys. See docs/guides/sharding.md.\n");
   secret_wipe(&new_password);
   has_new_password = false;
   return code;

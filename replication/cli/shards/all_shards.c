@@ -40,6 +40,16 @@ int all_shards_run(struct cli_call *c, int (*run)(struct cli_call *)) {
   return cli_fail(c->name, EXIT_RUNTIME, "the command failed on %zu of %zu shards", failed, count);
 }
 
+bool all_shards_lack_login(const char *node) {
+  struct deployment *d;
+  bool lacks = false;
+  if (deployment_look(node, &d) || !d) return false;
+  for (size_t i = 0; d->count > 1 && i < d->count; i++)
+    if (d->shards[i].map) lacks |= !d->shards[i].map->login.user[0] && !d->shards[i].map->login.credentials[0];
+  deployment_free(d);
+  return lacks;
+}
+
 int all_shards_if_asked(struct cli_call *c, int (*run)(struct cli_call *)) {
   return all_shards_flag ? all_shards_run(c, run) : run(c);
 }

@@ -13,5 +13,7 @@ extern bool all_shards_flag;
 int all_shards_run(struct cli_call *, int (*run)(struct cli_call *));
 /* Calls `run` once, unless --all-shards was given. */
 int all_shards_if_asked(struct cli_call *, int (*run)(struct cli_call *));
+/* True if the node belongs to one of several shards, and one of them has no login to the others. */
+bool all_shards_lack_login(const char *node);
 
 #endif

@@ -164,7 +164,8 @@ static void print_shard(const cJSON *all, const cJSON *s) {
   if (*field_text(s, "planned_slots") && field_number(s, "rate") > 0)
     printf("  copying at most %s/s\n", words_bytes(field_number(s, "rate")).text);
   if (*field_text(s, "retained_slots"))
-    printf("  keeping the keys of %s until their owner has archived them\n", describe_field(s, "retained_slots").text);
+    printf("  keeping the keys of %s until their owner has archived them or reports no archive\n",
+           describe_field(s, "retained_slots").text);
   if (*field_text(s, "garbage_slots")) printf("  deleting the keys of %s\n", describe_field(s, "garbage_slots").text);
   cJSON_ArrayForEach(other, field_list(s, "cannot_reach")) {
     const cJSON *seen = field_find(all, "shards", "name", field_text(other, "name"));

@@ -120,7 +120,8 @@ def logins_and_settings_reach_all_shards(processes):
 
     assert dabbawal("user", "delete", b.addresses, "ann", "--all-shards", **root) == "a: OK\nb: OK\n"
     dabbawal("policy", "set", a.addresses, "pay:", "priority=critical", "--all-shards", **root)
-    dabbawal("user", "add", a.addresses, "bob", "read", "--all-shards", "--new-password-file", "/dev/stdin", stdin="only once", **root)
+    said = dabbawal("user", "add", a.addresses, "bob", "read", "--all-shards", "--new-password-file", "/dev/stdin", stdin="only once", **root)
+    assert said == "a: OK\nb: OK\n"
     assert a.call("AUTH", "bob", "only once") == b.call("AUTH", "bob", "only once") == "OK"
     if has_lua():
         library = pathlib.Path("shop.lua")
@@ -133,6 +134,12 @@ def logins_and_settings_reach_all_shards(processes):
     a.primary.kill()
     done = tool("user", "delete", b.addresses, "bob", "--all-shards", **root)
     assert (done.returncode, done.stdout) == (1, "a: FAILED on shard a\nb: OK\n"), done
+
+
+def the_first_user_comes_with_advice_for_the_shards(processes):
+    a, _ = Shards(processes).start("a", "b")
+    new = {"DABBAWAL_NEW_PASSWORD": PASSWORD}
+    says(dabbawal("user", "add", a.addresses, "root", "all", "--all-shards", env=new), "b: OK", "dabbawal shard login")
 
 
 def a_restored_shard_replaces_the_running_one(processes):
@@ -453,4 +460,4 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
      a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
-     a_host_that_drops_connections_needs_force)
+     a_host_that_drops_connections_needs_force, the_first_user_comes_with_advice_for_the_shards)
