@@ -56,7 +56,9 @@ const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, si
   const size_t i = first_later_epoch(epochs, count, seen);
   if (!i || i >= count || epochs[i].start.lsn >= seen.reached.lsn) return NULL;
   if (seen.reached.epoch && epoch_term(seen.reached.epoch) < epoch_term(epochs[i - 1].epoch)) return NULL;
-  return epochs[i].gap == DW_GAP_COPY || epoch_is_in_last_term(epochs, count, &epochs[i]) ? &epochs[i] : NULL;
+  for (size_t k = i + 1; epochs[i].gap != DW_GAP_COPY && k < count; k++)
+    if (epoch_term(epochs[k].epoch) != epoch_term(epochs[k - 1].epoch) && epochs[k].gap != DW_GAP_COPY) return NULL;
+  return &epochs[i];
 }
 
 /* ---- evidence from followers ----------------------------------------------------------------------- */

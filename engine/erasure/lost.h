@@ -38,7 +38,7 @@ struct erasure_evidence erasure_evidence_of(dw_engine *, dw_point reached, uint6
 
 /* For an erasure that the history with these epochs lacks. Returns the epoch that has left it behind, or NULL if the
  * erasure belongs to a history that has run beside this one, or that a later promotion has overruled. No promotion
- * overrules an epoch that has begun on a copy. No I/O. */
+ * overrules an epoch that has begun on a copy, and the promotion of a copy overrules none. No I/O. */
 const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count, struct erasure_evidence);
 
 /* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. It also

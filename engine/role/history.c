@@ -76,15 +76,15 @@ int history_file_write(struct env *env, const char *dir) {
   return env_write_file_atomic(env, dir, FILE_NAME, "\n", 1);
 }
 
-static void set_unverified(dw_engine *e) {
-  e->history.since_ns = engine_now_ns(e);
+static void set_unverified(dw_engine *e, uint64_t least_ns) {
+  e->history.since_ns = engine_now_ns(e) + least_ns;
   e->history.unverified = true;
 }
 
 int history_open(dw_engine *e) {
   bool exists = false;
   const int rc = state_file_exists(e->env, e->dir, FILE_NAME, &exists);
-  if (exists) set_unverified(e);
+  if (exists) set_unverified(e, 0);
   e->history.opened_declared = history_declared(e);
   return rc;
 }
@@ -109,8 +109,12 @@ bool history_declared(dw_engine *e) {
 }
 
 int history_suspect(dw_engine *e) {
+  return history_suspect_for(e, 0);
+}
+
+int history_suspect_for(dw_engine *e, uint64_t least_ns) {
   pthread_mutex_lock(&e->node_mu);
-  set_unverified(e);
+  set_unverified(e, least_ns);
   const int rc = history_file_write(e->env, e->dir);
   pthread_mutex_unlock(&e->node_mu);
   return rc;

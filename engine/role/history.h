@@ -20,7 +20,7 @@
 struct history_state {
   dw_history_gap opening_gap;    /* engine_config.gap */
   atomic_bool unverified;        /* changes with node_mu held */
-  atomic_uint_fast64_t since_ns; /* monotonic time at which that was set */
+  atomic_uint_fast64_t since_ns; /* monotonic time from which a primary can end that */
   bool opened_declared;          /* history_declared was true at open */
   atomic_uint_fast64_t declared_epoch;
 };
@@ -49,6 +49,7 @@ bool history_opened_declared(const dw_engine *); /* the same, as it was at open 
 uint64_t history_declared_epoch(const dw_engine *);
 /* Makes the node unverified. If the file cannot be written, that lasts only until the engine closes. */
 int history_suspect(dw_engine *);
+int history_suspect_for(dw_engine *, uint64_t least_ns); /* the same, and no primary ends it before that much time */
 /* Reports that this follower has everything that its primary had committed at that monotonic time. */
 void history_caught_up(dw_engine *, uint64_t as_of_ns);
 /* Call this after an epoch record with this `gap` is durable. */

@@ -12,13 +12,15 @@
 #include "engine/role/withhold.h"
 #include "replication/archive/backup/loss_detect.h"
 #include "replication/archive/log/archiver_run.h"
+#include "wal/base/hash.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define FIRST_ANSWER_NS (3 * NS_PER_S)
 #define OPENING_SEARCH_NS (60 * NS_PER_S)
 #define RETRY_NS NS_PER_S
-#define REPAIR_POLL_NS (10 * NS_PER_S) /* between searches of a node that serves despite an incomplete one */
+#define REPAIR_POLL_NS (10 * NS_PER_S)    /* between the looks of a node that serves despite an earlier failure */
+#define PRIMARY_SEARCH_NS (10 * NS_PER_S) /* ample for the primary to act on an archive that has come back */
 #define POLL_NS (200 * NS_PER_MS)
 
 #define APPLYING                                                                                                       \
@@ -166,6 +168,20 @@ static bool has_found_all(struct erasure_check *c) {
   return is_current && !c->has_unreadable;
 }
 
+/* A copied follower may have caught up with a primary that is an undeclared copy, and that could not read the archive
+ * either. If it still lacks an erasure, it counts as a copy again until that primary has had time to find out. */
+static bool suspect_again(struct erasure_check *c) {
+  struct lost_at_start lost = {0};
+  struct node_start as_copy = c->start;
+  if (!c->was_unverified || as_copy.is_copy || !has_found_all(c)) return false;
+  as_copy.is_copy = true;
+  c->was_unverified = false;
+  const bool lacks = lost_erasures_at_start(c->engine, &c->missing, as_copy, &lost) == DW_OK && lost.by_copy;
+  buf_free(&lost.set.bytes);
+  if (lacks) (void)history_suspect_for(c->engine, PRIMARY_SEARCH_NS); /* the mark holds even without its file */
+  return lacks;
+}
+
 /* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
  * has logged its epoch, so they are read first. */
 static uint64_t act(struct erasure_check *c, bool has_searched) {
@@ -190,11 +206,13 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
     if (!awaits_operator(c, &lost)) suspend_for_erasure(c, APPLYING, false);
     again_ns = RETRY_NS;
+  } else if (suspect_again(c)) {
+    again_ns = 1;
   }
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
   buf_free(&lost.set.bytes);
   if (again_ns) return again_ns;
-  if (has_found_all(c)) c->checks_opening = false;
+  if (has_found_all(c)) c->checks_opening = c->was_unverified = false;
   buf_free(&c->asked.bytes);
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
   /* A search that has succeeded must not suspend the keys only because another one is due. */
@@ -219,14 +237,18 @@ static bool is_new_archive(dw_engine *e) {
   return engine_archive_met(e, &is_known) == DW_OK && !is_known;
 }
 
+static bool may_be_copy(struct erasure_check *c) {
+  dw_engine *e = c->engine;
+  return c->is_candidate || history_unverified(e) || withhold_is_inherited(e) || withhold_is_unchecked(e);
+}
+
 /* An archive that has lost objects may have lost erasures, which matters only after a rollback. The marker is read
  * first, because a node records a loss before it puts the marker back. That node may belong to another cluster. */
 static int find_loss(struct erasure_check *c, struct dw_message *why) {
   dw_engine *e = c->engine;
   struct loss_name record = {0};
   bool lacks_marker = false;
-  const bool may_be_copy = c->is_candidate || history_unverified(e) || withhold_is_inherited(e);
-  if (!may_be_copy && !c->has_unreadable && !withhold_is_unchecked(e)) return DW_OK;
+  if (!c->has_unreadable && !may_be_copy(c)) return DW_OK;
   int rc = loss_marker_missing(c->bucket, &lacks_marker);
   if (rc == DW_OK && lacks_marker && is_new_archive(e)) return archiver_initialize(e, c->bucket);
   if (rc == DW_OK && !lacks_marker) rc = loss_record_find_any(c->bucket, &record);
@@ -264,23 +286,44 @@ static int search(struct erasure_check *c) {
   return DW_OK;
 }
 
+/* Requests a search if the archive's records have changed. */
+static void watch(struct erasure_check *c) {
+  const struct hash128 cluster = engine_cluster_id(c->engine);
+  struct buf names = {0};
+  const int rc = archive_erasures_list(c->bucket, &cluster, &names);
+  const uint64_t hash = names.len ? hash64(names.data, names.len) : 0;
+  buf_free(&names);
+  if (rc || hash == c->names_hash) return;
+  c->names_hash = hash;
+  pthread_mutex_lock(&c->mu);
+  c->requested++;
+  pthread_mutex_unlock(&c->mu);
+}
+
 /* Returns false if the thread must end. */
 static bool await_work(struct erasure_check *c, uint64_t again_ns) {
   if (again_ns) return service_sleep(&c->thread, again_ns);
   const uint64_t poll_ns = withhold_is_suspended(c->engine) ? RETRY_NS : REPAIR_POLL_NS;
-  return service_wait(&c->thread, c->has_unreadable ? env_mono_ns(engine_env(c->engine)) + poll_ns : UINT64_MAX);
+  return service_wait(&c->thread,
+                      c->has_unreadable || c->watches ? env_mono_ns(engine_env(c->engine)) + poll_ns : UINT64_MAX);
 }
 
 static void run(void *arg) {
   struct erasure_check *c = arg;
   uint64_t again_ns;
   do {
+    if (c->watches && has_found_all(c)) watch(c);
+    const bool was_unverified = history_unverified(c->engine), was_copy = may_be_copy(c);
     pthread_mutex_lock(&c->mu);
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
     /* The operator may delete a record that is disputed, or repair one that is damaged. */
     if ((c->searched < request || erasure_set_count(&c->asked) || c->has_unreadable) && search(c) == DW_OK)
       c->searched = request;
+    if (c->searched < request || c->has_unreadable) {
+      c->watches |= was_copy;
+      c->was_unverified |= was_unverified;
+    }
     set_phase(c, CHECK_ACTING);
     again_ns = act(c, c->searched == request);
     if (c->searched < request) again_ns = RETRY_NS;

@@ -30,6 +30,9 @@ struct erasure_check {
   bool has_unreadable;      /* that search could not decode a record, or the archive has lost objects */
   bool checks_opening;      /* it opened as the primary, and has not yet acted on a search */
   bool has_found_erasure;   /* the node has suspended its keys for a record in this archive */
+  bool was_unverified;      /* it was unverified while a search failed, and no search has been complete since */
+  bool watches;             /* a search on a copy has failed, so its archive may come back in parts */
+  uint64_t names_hash;      /* of the records' names, when it last watched */
   bool has_logged_failure;  /* the last attempt to apply erasures has failed */
   dw_lsn resume_lsn;        /* the suspension ends when this is applied; 0 if that is not known yet */
   struct erasure_set asked; /* those that the log has named to the operator, while a dispute is open; sorted by id */

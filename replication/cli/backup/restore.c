@@ -138,21 +138,33 @@ static int declare_directory(const char *dir) {
   return rc ? cli_fail("declare-copy", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
-/* The declaration stands even if the status cannot be read. */
-static void warn_if_suspended(const struct cli_call *c) {
+/* A user who may declare a copy may lack the permission to read the status, so a failure is not an error. */
+static bool is_suspended(const char *address) {
   cJSON *status = NULL;
-  (void)cli_request_json(c->address, COMMAND_MS, "DW.STATUS", &status);
-  if (field_find(status, "problems", "problem", "keys-suspended"))
-    fprintf(stderr, "%s serves no keys for now; its log says why\n", c->word[0]);
+  (void)cli_request_json(address, COMMAND_MS, "DW.STATUS", &status);
+  const bool is = field_find(status, "problems", "problem", "keys-suspended") != NULL;
   cJSON_Delete(status);
+  return is;
+}
+
+static int declare_node(struct cli_call *c) {
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  const bool was_suspended = is_suspended(c->address);
+  const int code = cli_result(c, cli_request(c->address, COMMAND_MS, "DW.DECLARECOPY", NULL));
+  if (code) return code;
+  if (is_suspended(c->address))
+    fprintf(stderr, "%s serves no keys for now; its log says why\n", c->word[0]);
+  else if (was_suspended)
+    fprintf(stderr, "%s serves its keys again. Until it has read its archive, they may include erased ones\n",
+            c->word[0]);
+  return code;
 }
 
 static int declare_copy(struct cli_call *c) {
   const char *where = c->word[0];
   const bool is_path = strchr(where, '/') ? !strstr(where, "://") : access(where, F_OK) == 0;
-  const int code = is_path ? declare_directory(where) : cli_ask(c, where, COMMAND_MS, "DW.DECLARECOPY", NULL);
+  const int code = is_path ? declare_directory(where) : declare_node(c);
   if (code == EXIT_OK) printf("%s is now treated as a copy that may lack confirmed writes\n", where);
-  if (code == EXIT_OK && !is_path) warn_if_suspended(c);
   return code;
 }
 

@@ -119,6 +119,6 @@ def recover_twice(node):
 def overrule(primary):
     """Makes a copy serve its keys although it cannot read its archive."""
     says(primary.ask("GET", "customer"), *UNREAD)
-    dabbawal("declare-copy", primary.address)
+    says(dabbawal("declare-copy", primary.address), "may include erased ones")
     primary.await_log("may serve erased keys until it has read its archive")
     return primary

@@ -506,7 +506,34 @@ def a_new_follower_does_not_replace_the_archive_that_its_primary_awaits(primary,
     await_erased(follower)
 
 
-play(a_running_primary_that_is_declared_a_copy_waits_for_its_archive, a_running_follower_that_is_declared_a_copy_waits_for_its_archive,
+@clock.controlled()
+def a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive(node):
+    record = await_record(erased_since_the_copy(node))
+    aside = record.rename("record")
+    with archive_away():
+        says(node.start().ask("GET", "customer"), *UNREAD)
+    await_("the key", lambda: node.ask("GET", "customer") == SECRET)
+    aside.rename(record)
+    await_("the erasure", lambda: clock.skip(10) or node.ask("GET", "customer") is None)
+
+
+def a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too(primary, follower):
+    """The operator has forgotten to declare the primary."""
+    erased_since_the_copy(primary, follower)
+    hide_the_copy(primary)
+    with archive_away():
+        start_all([primary, follower])
+        follower.await_log("has now caught up")
+        await_("the key", lambda: follower.ask("GET", "customer") == SECRET)
+    eventually("the search", lambda: primary.ask("GET", "customer"), lambda reply: "cannot tell why" in reply)
+    follower.await_finding("keys-suspended")
+    primary.kill()
+    promote(follower)
+    await_erased(follower)
+
+
+play(a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive, a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too,
+     a_running_primary_that_is_declared_a_copy_waits_for_its_archive, a_running_follower_that_is_declared_a_copy_waits_for_its_archive,
      a_declaration_does_not_wait_long_for_an_archive_that_hangs, a_declaration_interrupts_nothing_if_the_archive_answers,
      an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_bucket_does_not_hide_the_loss,
      a_new_follower_does_not_replace_the_archive_that_its_primary_awaits,
