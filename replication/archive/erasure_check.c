@@ -168,20 +168,6 @@ static bool has_found_all(struct erasure_check *c) {
   return is_current && !c->has_unreadable;
 }
 
-/* A copied follower may have caught up with a primary that is an undeclared copy, and that could not read the archive
- * either. If it still lacks an erasure, it counts as a copy again until that primary has had time to find out. */
-static bool suspect_again(struct erasure_check *c) {
-  struct lost_at_start lost = {0};
-  struct node_start as_copy = c->start;
-  if (!c->was_unverified || as_copy.is_copy || !has_found_all(c)) return false;
-  as_copy.is_copy = true;
-  c->was_unverified = false;
-  const bool lacks = lost_erasures_at_start(c->engine, &c->missing, as_copy, &lost) == DW_OK && lost.by_copy;
-  buf_free(&lost.set.bytes);
-  if (lacks) (void)history_suspect_for(c->engine, PRIMARY_SEARCH_NS); /* the mark holds even without its file */
-  return lacks;
-}
-
 /* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
  * has logged its epoch, so they are read first. */
 static uint64_t act(struct erasure_check *c, bool has_searched) {
@@ -206,7 +192,10 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
     if (!awaits_operator(c, &lost)) suspend_for_erasure(c, APPLYING, false);
     again_ns = RETRY_NS;
-  } else if (suspect_again(c)) {
+  } else if (lost.doubtful[0] && c->was_unverified && has_found_all(c)) {
+    /* This copy has caught up with a primary that may be an undeclared copy, and that needs time to find that out. */
+    (void)history_suspect_for(e, PRIMARY_SEARCH_NS); /* the mark holds even without its file */
+    c->was_unverified = false;
     again_ns = 1;
   }
   if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
@@ -296,7 +285,7 @@ static void watch(struct erasure_check *c) {
   if (rc || hash == c->names_hash) return;
   c->names_hash = hash;
   pthread_mutex_lock(&c->mu);
-  c->requested++;
+  if (c->requested == c->searched) c->watch_request = ++c->requested;
   pthread_mutex_unlock(&c->mu);
 }
 
@@ -310,17 +299,20 @@ static bool await_work(struct erasure_check *c, uint64_t again_ns) {
 
 static void run(void *arg) {
   struct erasure_check *c = arg;
+  struct env *env = engine_env(c->engine);
   uint64_t again_ns;
   do {
     if (c->watches && has_found_all(c)) watch(c);
     const bool was_unverified = history_unverified(c->engine), was_copy = may_be_copy(c);
+    const uint64_t began_ns = env_mono_ns(env);
     pthread_mutex_lock(&c->mu);
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
     /* The operator may delete a record that is disputed, or repair one that is damaged. */
     if ((c->searched < request || erasure_set_count(&c->asked) || c->has_unreadable) && search(c) == DW_OK)
       c->searched = request;
-    if (c->searched < request || c->has_unreadable) {
+    c->start.is_long_past = request == c->watch_request;
+    if (c->searched < request || c->has_unreadable || env_mono_ns(env) - began_ns >= FIRST_ANSWER_NS) {
       c->watches |= was_copy;
       c->was_unverified |= was_unverified;
     }

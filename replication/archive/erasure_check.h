@@ -25,14 +25,15 @@ struct erasure_check {
 
   /* Only the thread uses these. */
   struct node_start start;
-  struct buf missing;       /* what the last search has found, until nothing is left to do */
-  uint64_t searched;        /* the last request that a search has answered */
-  bool has_unreadable;      /* that search could not decode a record, or the archive has lost objects */
-  bool checks_opening;      /* it opened as the primary, and has not yet acted on a search */
-  bool has_found_erasure;   /* the node has suspended its keys for a record in this archive */
-  bool was_unverified;      /* it was unverified while a search failed, and no search has been complete since */
-  bool watches;             /* a search on a copy has failed, so its archive may come back in parts */
-  uint64_t names_hash;      /* of the records' names, when it last watched */
+  struct buf missing;     /* what the last search has found, until nothing is left to do */
+  uint64_t searched;      /* the last request that a search has answered */
+  bool has_unreadable;    /* that search could not decode a record, or the archive has lost objects */
+  bool checks_opening;    /* it opened as the primary, and has not yet acted on a search */
+  bool has_found_erasure; /* the node has suspended its keys for a record in this archive */
+  bool was_unverified; /* it was unverified while a search failed or was slow, and no search has been complete since */
+  bool watches;        /* a search on a copy has failed or was slow; the archive may return in parts */
+  uint64_t names_hash; /* of the records' names, when it last watched */
+  uint64_t watch_request;   /* the last request that a change of those names has caused */
   bool has_logged_failure;  /* the last attempt to apply erasures has failed */
   dw_lsn resume_lsn;        /* the suspension ends when this is applied; 0 if that is not known yet */
   struct erasure_set asked; /* those that the log has named to the operator, while a dispute is open; sorted by id */

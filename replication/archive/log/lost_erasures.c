@@ -201,9 +201,9 @@ static const struct epoch_record *first_kept_start(const struct history *h, cons
  * decides that, by declaring a copy. The writes since the fork stay in either case. */
 static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r,
                                 const struct archived_history *theirs, struct lost_at_start *lost) {
-  const uint64_t epoch = theirs->epoch;
-  struct erasure_evidence seen =
-      erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, erasure_age_ms(e, r->recorded_ms));
+  const uint64_t epoch = theirs->epoch, age_ms = erasure_age_ms(e, r->recorded_ms);
+  if (h->node.is_long_past && age_ms == UINT64_MAX) return DW_OK;
+  struct erasure_evidence seen = erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, age_ms);
   if (seen.later_epoch) seen.later_epoch = h->node.first_epoch; /* a follower's start begins no epoch */
   const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
   const struct epoch_record *start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, seen.reached);

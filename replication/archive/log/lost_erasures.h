@@ -30,6 +30,7 @@ struct node_start {
   uint64_t opened_epoch; /* the one in which it was opened as the primary, or 0 */
   uint64_t first_epoch;  /* the first one in which it has been the primary since it was opened, or 0 */
   bool is_copy;          /* judge this follower as if its applied data were now promoted with a copy's gap */
+  bool is_long_past;     /* the start has had its search, so a record from the future is new and shows a fast clock */
 };
 
 /* Zero-initialize it, and free set.bytes. */

@@ -5,6 +5,7 @@ import contextlib
 import fcntl
 import pathlib
 import re
+import shutil
 import signal
 import socket
 import sys
@@ -517,12 +518,34 @@ def a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive(node):
     await_("the erasure", lambda: clock.skip(10) or node.ask("GET", "customer") is None)
 
 
+@clock.controlled()
+def a_recovered_primary_ignores_the_erasure_of_a_clone_with_a_fast_clock(node, clone):
+    node.start(*archive_flags(node)).await_archived(node.set("customer", SECRET))
+    dabbawal("declare-copy", node.stop().dir)
+    with archive_away():
+        says(node.start().ask("GET", "customer"), *UNREAD)
+    await_("the key", lambda: node.ask("GET", "customer") == SECRET)
+    node.await_archived()
+    node.freeze()
+    shutil.copytree(node.dir, clone.dir, ignore=shutil.ignore_patterns("PLACE", "*.sock"))
+    clock.advance(86400)
+    record = await_record(erase(clone.start(*archive_flags(node)), "customer"))
+    clone.kill()
+    clock.advance(-86400)
+    record.with_name("f" * 32).write_text("damaged, so that the search is logged")
+    node.thaw()
+    await_("the search", lambda: clock.skip(10) or "cannot read an archived erasure" in node.log())
+    assert node.stop().log().count("serves no keys for now") == 1
+    assert node.start("--name", "without-archive").call("GET", "customer") == SECRET
+
+
 def a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too(primary, follower):
     """The operator has forgotten to declare the primary."""
     erased_since_the_copy(primary, follower)
     hide_the_copy(primary)
     with archive_away():
-        start_all([primary, follower])
+        follower.start()
+        primary.start()
         follower.await_log("has now caught up")
         await_("the key", lambda: follower.ask("GET", "customer") == SECRET)
     eventually("the search", lambda: primary.ask("GET", "customer"), lambda reply: "cannot tell why" in reply)
@@ -533,6 +556,7 @@ def a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too(primary, fol
 
 
 play(a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive, a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too,
+     a_recovered_primary_ignores_the_erasure_of_a_clone_with_a_fast_clock,
      a_running_primary_that_is_declared_a_copy_waits_for_its_archive, a_running_follower_that_is_declared_a_copy_waits_for_its_archive,
      a_declaration_does_not_wait_long_for_an_archive_that_hangs, a_declaration_interrupts_nothing_if_the_archive_answers,
      an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_bucket_does_not_hide_the_loss,
