@@ -535,7 +535,7 @@ def a_recovered_primary_ignores_the_erasure_of_a_clone_with_a_fast_clock(node, c
     record.with_name("f" * 32).write_text("damaged, so that the search is logged")
     node.thaw()
     await_("the search", lambda: clock.skip(10) or "cannot read an archived erasure" in node.log())
-    assert node.stop().log().count("serves no keys for now") == 1
+    assert "from its archive again" not in node.stop().log()
     assert node.start("--name", "without-archive").call("GET", "customer") == SECRET
 
 
