@@ -14,14 +14,13 @@
 
 #define OPEN_ERASURES_READ 256u /* by the thread that serves replication */
 
-const struct epoch_record *first_unshared_epoch(const struct epoch_record *epochs, size_t count,
-                                                const struct epoch_hashes *other) {
+size_t shared_epoch_count(const struct epoch_record *epochs, size_t count, const struct epoch_hashes *other) {
   for (size_t i = count; other->count && i; i--) {
     const uint64_t hash = epoch_record_hash(&epochs[i - 1]);
     for (size_t k = 0; k < other->count; k++)
-      if (other->at[k] == hash) return i < count ? &epochs[i] : NULL;
+      if (other->at[k] == hash) return i;
   }
-  return NULL;
+  return 0;
 }
 
 uint64_t erasure_age_ms(dw_engine *e, uint64_t recorded_ms) {
@@ -56,9 +55,9 @@ const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, si
   const size_t i = first_later_epoch(epochs, count, seen);
   if (!i || i >= count || epochs[i].start.lsn >= seen.reached.lsn) return NULL;
   if (seen.reached.epoch && epoch_term(seen.reached.epoch) < epoch_term(epochs[i - 1].epoch)) return NULL;
-  for (size_t k = i + 1; epochs[i].gap != DW_GAP_COPY && k < count; k++)
-    if (epoch_term(epochs[k].epoch) != epoch_term(epochs[k - 1].epoch) && epochs[k].gap != DW_GAP_COPY) return NULL;
-  return &epochs[i];
+  for (size_t k = i; k < count; k++)
+    if (epochs[k].gap == DW_GAP_COPY) return &epochs[i];
+  return epoch_is_in_last_term(epochs, count, &epochs[i]) ? &epochs[i] : NULL;
 }
 
 /* ---- evidence from followers ----------------------------------------------------------------------- */
@@ -119,9 +118,9 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
                              bool trusted, struct erasure_evidence seen, const struct epoch_hashes *follower) {
   char why[340];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
-  const struct epoch_record *fork = first_unshared_epoch(epochs, count, follower);
+  const size_t shared = shared_epoch_count(epochs, count, follower);
   if (!start || !epoch_is_in_last_term(epochs, count, start)) return;
-  if (fork && fork < start) start = fork; /* a restart after the histories had diverged has lost nothing */
+  if (shared && epochs + shared < start) start = epochs + shared; /* a restart after the fork has lost nothing */
   if (start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
   if (withhold_check_role(e) || !lacks_erasure(e, &seen)) return;
   if (!trusted || !is_confirmed(start, seen)) {

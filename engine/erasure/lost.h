@@ -14,9 +14,8 @@ struct epoch_hashes {
   size_t count;
   uint64_t at[EPOCH_HASHES_MAX];
 };
-/* Returns the first of these epochs that the other history lacks, or NULL if it has the last one or none. No I/O. */
-const struct epoch_record *first_unshared_epoch(const struct epoch_record *epochs, size_t count,
-                                                const struct epoch_hashes *other);
+/* Returns how many of these epochs the other history has too, or 0 if its hashes do not show that. No I/O. */
+size_t shared_epoch_count(const struct epoch_record *epochs, size_t count, const struct epoch_hashes *other);
 
 static inline bool epoch_is_in_last_term(const struct epoch_record *epochs, size_t count,
                                          const struct epoch_record *one) {
@@ -38,7 +37,7 @@ struct erasure_evidence erasure_evidence_of(dw_engine *, dw_point reached, uint6
 
 /* For an erasure that the history with these epochs lacks. Returns the epoch that has left it behind, or NULL if the
  * erasure belongs to a history that has run beside this one, or that a later promotion has overruled. No promotion
- * overrules an epoch that has begun on a copy, and the promotion of a copy overrules none. No I/O. */
+ * overrules it if that epoch or a later one has begun on a copy. No I/O. */
 const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count, struct erasure_evidence);
 
 /* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. It also

@@ -14,7 +14,8 @@
 #include "wal/base/service/service.h"
 
 #define MET_FILE "ARCHIVE"
-#define MET_MAX_BYTES 4096u
+#define LOG_FILE "ARCHIVED"
+#define URL_MAX_BYTES 4096u
 /* The minimum, even if retain_bytes is smaller: a node needs a few seconds to learn what is archived. */
 #define KEPT_SEGMENTS 4u
 
@@ -150,7 +151,8 @@ void engine_archive_gaps(dw_engine *e, const struct archive_gaps *gaps) {
   engine_unlock(e);
 }
 
-void engine_set_archiver(dw_engine *e, void *archiver, struct service *thread) {
+void engine_set_archiver(dw_engine *e, void *archiver, struct service *thread, void (*check_copy)(void *archiver)) {
+  e->archiving.check_copy = check_copy;
   e->archiving.thread = thread;
   e->archiving.archiver = archiver;
 }
@@ -159,30 +161,47 @@ void *engine_archiver(dw_engine *e) {
   return e->archiving.archiver;
 }
 
-void engine_set_copy_check(dw_engine *e, void (*check)(void *archiver)) {
-  e->archiving.check_copy = check;
-}
-
 void engine_check_copy(dw_engine *e) {
   void *archiver = engine_archiver(e);
   if (archiver) e->archiving.check_copy(archiver);
 }
 
 /* For a node that runs without an archive, any archive counts. */
-int engine_archive_met(dw_engine *e, bool *yes) {
+static int names_archive(dw_engine *e, const char *file, bool *yes) {
   char path[4096];
   uint8_t *url;
   size_t n;
-  snprintf(path, sizeof path, "%s/" MET_FILE, e->dir);
+  snprintf(path, sizeof path, "%s/%s", e->dir, file);
   int rc = e->env->ops->exists(e->env, path, yes);
-  if (rc || !*yes || !e->opt.archive || (rc = env_read_file(e->env, path, MET_MAX_BYTES, &url, &n))) return rc;
+  if (rc || !*yes || !e->opt.archive || (rc = env_read_file(e->env, path, URL_MAX_BYTES, &url, &n))) return rc;
   *yes = n == strlen(e->opt.archive) && memcmp(url, e->opt.archive, n) == 0;
   free(url);
   return DW_OK;
 }
 
+static int save_archive_name(dw_engine *e, const char *file) {
+  return env_write_file_atomic(e->env, e->dir, file, e->opt.archive, strlen(e->opt.archive));
+}
+
+int engine_archive_met(dw_engine *e, bool *yes) {
+  return names_archive(e, MET_FILE, yes);
+}
+
 int engine_note_archive_met(dw_engine *e) {
-  return env_write_file_atomic(e->env, e->dir, MET_FILE, e->opt.archive, strlen(e->opt.archive));
+  return save_archive_name(e, MET_FILE);
+}
+
+/* Like the other files that concern copies, this one needs an environment that can detect them. */
+int engine_archive_had_log(dw_engine *e, bool *yes) {
+  *yes = false;
+  return e->env->ops->place ? names_archive(e, LOG_FILE, yes) : DW_OK;
+}
+
+int engine_note_archive_has_log(dw_engine *e, bool has_log) {
+  bool had_log;
+  const int rc = engine_archive_had_log(e, &had_log);
+  if (rc || had_log == has_log || !e->env->ops->place) return rc;
+  return has_log ? save_archive_name(e, LOG_FILE) : state_file_delete(e->env, e->dir, LOG_FILE);
 }
 
 /* ---- retention and status -------------------------------------------------------------------- */

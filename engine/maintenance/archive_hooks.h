@@ -64,14 +64,15 @@ void engine_archive_gaps(dw_engine *, const struct archive_gaps *);
  * return I/O errors. */
 int engine_archive_met(dw_engine *, bool *yes);
 int engine_note_archive_met(dw_engine *);
+/* The same for whether this node has seen its cluster's log in that archive, and DIR/ARCHIVED. */
+int engine_archive_had_log(dw_engine *, bool *yes);
+int engine_note_archive_has_log(dw_engine *, bool has_log);
 
-/* Store and return a pointer for the archiver's owner. Set it and the archiver's thread before the engine has users;
- * they stay until close. Any thread may read the pointer. */
+/* Store and return a pointer for the archiver's owner. Set it, the archiver's thread and the function that
+ * engine_check_copy calls before the engine has users; they stay until close. Any thread may read the pointer. */
 struct service;
-void engine_set_archiver(dw_engine *, void *, struct service *thread);
+void engine_set_archiver(dw_engine *, void *, struct service *thread, void (*check_copy)(void *archiver));
 void *engine_archiver(dw_engine *);
-/* Sets what engine_check_copy calls. Call it before engine_set_archiver. */
-void engine_set_copy_check(dw_engine *, void (*check)(void *archiver));
 
 /* ---- inside the engine ----------------------------------------------------------------------- */
 

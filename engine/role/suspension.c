@@ -215,7 +215,7 @@ void withhold_end_upstream(dw_engine *e) {
 void withhold_note_own_epoch(dw_engine *e) {
   if (e->opt.archive && inherited_cause(e) == CAUSE_UNREAD_ARCHIVE) withhold_await_archive(e);
   engine_lock(e);
-  if (e->tenure.upstream_resumed_ns) e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
+  if (e->tenure.upstream_cause) e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
   advise_if_left_suspended(e);
   engine_unlock(e);
 }
@@ -233,7 +233,7 @@ static void rely_on_primary(dw_engine *e) {
  * file is deleted. */
 static void resume_after_upstream(dw_engine *e, dw_lsn commit_lsn, uint64_t as_of_ns) {
   engine_lock(e);
-  const bool has_resumed = e->tenure.upstream_resumed_ns && as_of_ns >= e->tenure.upstream_resumed_ns;
+  const bool has_resumed = e->tenure.upstream_cause && as_of_ns >= e->tenure.upstream_resumed_ns;
   if (has_resumed) e->tenure.upstream_resumed_lsn = least(e->tenure.upstream_resumed_lsn, commit_lsn);
   const bool has_caught_up = has_resumed && e->applied_lsn >= e->tenure.upstream_resumed_lsn;
   engine_unlock(e);

@@ -10,7 +10,7 @@
 #include "engine/role/history.h"
 #include "engine/role/quorum.h"
 #include "engine/role/withhold.h"
-#include "replication/archive/backup/loss_detect.h"
+#include "replication/archive/log/loss_record.h"
 #include "replication/archive/log/archiver_run.h"
 #include "wal/base/hash.h"
 #include "wal/base/service/clock.h"
@@ -165,7 +165,7 @@ static bool has_found_all(struct erasure_check *c) {
   pthread_mutex_lock(&c->mu);
   const bool is_current = c->searched == c->requested;
   pthread_mutex_unlock(&c->mu);
-  return is_current && !c->has_unreadable;
+  return is_current && !c->is_incomplete;
 }
 
 /* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
@@ -179,7 +179,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   c->start.is_copy = is_copy && !is_primary;
   if (is_primary && !c->start.first_epoch) c->start.first_epoch = current_epoch(e);
   if (withhold_check_role(e)) c->missing.len = 0;
-  const bool may_hide_dispute = c->has_unreadable && erasure_set_count(&c->asked); /* its record may be damaged */
+  const bool may_hide_dispute = c->is_incomplete && erasure_set_count(&c->asked); /* its record may be damaged */
   if (lost_erasures_at_start(e, &c->missing, c->start, &lost) || (may_hide_dispute && !erasure_set_count(&lost.set))) {
     again_ns = RETRY_NS;
   } else if (!erasure_set_count(&lost.set) && (c->missing.len || c->has_found_erasure) && withhold_is_suspended(e) &&
@@ -206,7 +206,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
   /* A search that has succeeded must not suspend the keys only because another one is due. */
   const bool is_complete = has_found_all(c);
-  if (is_complete || !has_searched || c->has_unreadable || withhold_is_suspended(e)) withhold_resume(e, is_complete);
+  if (is_complete || !has_searched || c->is_incomplete || withhold_is_suspended(e)) withhold_resume(e, is_complete);
   if (!withhold_is_suspended(e)) c->has_found_erasure = false;
   return 0;
 }
@@ -231,15 +231,31 @@ static bool may_be_copy(struct erasure_check *c) {
   return c->is_candidate || history_unverified(e) || withhold_is_inherited(e) || withhold_is_unchecked(e);
 }
 
-/* An archive that has lost objects may have lost erasures, which matters only after a rollback. The marker is read
- * first, because a node records a loss before it puts the marker back. That node may belong to another cluster. */
-static int find_loss(struct erasure_check *c, struct dw_message *why) {
+/* Only the operator knows when a directory that is being copied back is complete. */
+static int record_if_replaced(struct erasure_check *c, const struct hash128 *cluster) {
+  const int rc = c->bucket->has_new_marker && c->has_used_archive
+                     ? loss_record_write(c->bucket, cluster, env_wall_ns(engine_env(c->engine)),
+                                         "the archive was missing, and has been copied back or initialized again")
+                     : DW_OK;
+  if (rc == DW_OK) c->bucket->has_new_marker = false;
+  return rc;
+}
+
+/* An archive that has lost objects may have lost erasures, which matters only after a rollback. The loss records are
+ * read last, because a node writes one before it puts the marker or its log back. That node may belong to another
+ * cluster. */
+static int find_loss(struct erasure_check *c, const struct hash128 *cluster, struct dw_message *why) {
   dw_engine *e = c->engine;
   struct loss_name record = {0};
   bool lacks_marker = false;
-  if (!c->has_unreadable && !may_be_copy(c)) return DW_OK;
+  if (!c->is_incomplete && !may_be_copy(c)) {
+    c->bucket->has_new_marker = false;
+    return DW_OK;
+  }
   int rc = loss_marker_missing(c->bucket, &lacks_marker);
   if (rc == DW_OK && lacks_marker && is_new_archive(e)) return archiver_initialize(e, c->bucket);
+  if (rc == DW_OK) rc = record_if_replaced(c, cluster);
+  if (rc == DW_OK && !lacks_marker) rc = loss_record_if_emptied(e, c->bucket, cluster);
   if (rc == DW_OK && !lacks_marker) rc = loss_record_find_any(c->bucket, &record);
   if (rc == DW_OK && (lacks_marker || record.text[0]))
     snprintf(why->text, sizeof why->text,
@@ -261,32 +277,34 @@ static int search(struct erasure_check *c) {
   if (rc && rc != DW_NOT_FOUND && is_new_archive(c->engine)) rc = archiver_initialize(c->engine, c->bucket);
   if (rc && rc != DW_NOT_FOUND) return rc;
   set_phase(c, CHECK_READING);
-  rc = find_loss(c, &loss);
+  rc = find_loss(c, &cluster, &loss);
   if (rc == DW_OK) rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found, &unreadable);
   buf_free(rc ? &found : &c->missing);
   if (rc) return rc;
-  if (unreadable.text[0] && !c->has_unreadable)
+  if (unreadable.text[0] && !c->is_incomplete)
     engine_log(c->engine, DW_LOG_WARN,
                "cannot read an archived erasure that this node lacks, so its keys may be back: %s", unreadable.text);
-  if (loss.text[0] && !c->has_unreadable) engine_log(c->engine, DW_LOG_WARN, "%s", loss.text);
-  c->has_unreadable = unreadable.text[0] || loss.text[0];
+  if (loss.text[0] && !c->is_incomplete) engine_log(c->engine, DW_LOG_WARN, "%s", loss.text);
+  c->is_incomplete = unreadable.text[0] || loss.text[0];
   c->missing = found;
   c->declared_epoch = declared_epoch;
   return DW_OK;
 }
 
-/* Requests a search if the archive's records have changed. */
-static void watch(struct erasure_check *c) {
+static bool have_records_changed(struct erasure_check *c) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
+  const uint64_t before = c->names_hash;
   struct buf names = {0};
-  const int rc = archive_erasures_list(c->bucket, &cluster, &names);
-  const uint64_t hash = names.len ? hash64(names.data, names.len) : 0;
+  if (archive_erasures_list(c->bucket, &cluster, &names) == DW_OK)
+    c->names_hash = names.len ? hash64(names.data, names.len) : 0;
   buf_free(&names);
-  if (rc || hash == c->names_hash) return;
-  c->names_hash = hash;
-  pthread_mutex_lock(&c->mu);
-  if (c->requested == c->searched) c->watch_request = ++c->requested;
-  pthread_mutex_unlock(&c->mu);
+  return c->names_hash != before;
+}
+
+/* The operator may delete a record that is disputed, repair one that is damaged, or bring one back. */
+static bool is_search_due(struct erasure_check *c, uint64_t request) {
+  return c->searched < request || erasure_set_count(&c->asked) || c->is_incomplete ||
+         (c->watches && have_records_changed(c));
 }
 
 /* Returns false if the thread must end. */
@@ -294,7 +312,7 @@ static bool await_work(struct erasure_check *c, uint64_t again_ns) {
   if (again_ns) return service_sleep(&c->thread, again_ns);
   const uint64_t poll_ns = withhold_is_suspended(c->engine) ? RETRY_NS : REPAIR_POLL_NS;
   return service_wait(&c->thread,
-                      c->has_unreadable || c->watches ? env_mono_ns(engine_env(c->engine)) + poll_ns : UINT64_MAX);
+                      c->is_incomplete || c->watches ? env_mono_ns(engine_env(c->engine)) + poll_ns : UINT64_MAX);
 }
 
 static void run(void *arg) {
@@ -302,17 +320,19 @@ static void run(void *arg) {
   struct env *env = engine_env(c->engine);
   uint64_t again_ns;
   do {
-    if (c->watches && has_found_all(c)) watch(c);
     const bool was_unverified = history_unverified(c->engine), was_copy = may_be_copy(c);
     const uint64_t began_ns = env_mono_ns(env);
     pthread_mutex_lock(&c->mu);
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
-    /* The operator may delete a record that is disputed, or repair one that is damaged. */
-    if ((c->searched < request || erasure_set_count(&c->asked) || c->has_unreadable) && search(c) == DW_OK)
-      c->searched = request;
-    c->start.is_long_past = request == c->watch_request;
-    if (c->searched < request || c->has_unreadable || env_mono_ns(env) - began_ns >= FIRST_ANSWER_NS) {
+    if (is_search_due(c, request)) {
+      c->start.has_served |= !c->is_opening && !withhold_is_suspended(c->engine);
+      if (search(c) == DW_OK)
+        c->searched = request;
+      else
+        c->names_hash = 0;
+    }
+    if (c->searched < request || c->is_incomplete || env_mono_ns(env) - began_ns >= FIRST_ANSWER_NS) {
       c->watches |= was_copy;
       c->was_unverified |= was_unverified;
     }
@@ -322,7 +342,7 @@ static void run(void *arg) {
     pthread_mutex_lock(&c->mu);
     c->phase = CHECK_IDLE;
     c->tried = request;
-    c->has_failed = c->searched < request || c->has_unreadable || (again_ns && c->missing.len);
+    c->has_failed = c->searched < request || c->is_incomplete || (again_ns && c->missing.len);
     pthread_cond_broadcast(&c->changed);
     pthread_mutex_unlock(&c->mu);
   } while (await_work(c, again_ns));
@@ -365,7 +385,8 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
 }
 
 void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bucket) {
-  *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true};
+  *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true, .start.disputed = &c->asked};
+  c->has_used_archive = bucket && !is_new_archive(e);
   const uint64_t opened_epoch = erasures_opened_epoch(e); /* an election may have ended since then */
   if (engine_is_primary(e) && epoch_term(opened_epoch) == epoch_term(current_epoch(e)))
     c->start.opened_epoch = c->start.first_epoch = opened_epoch;

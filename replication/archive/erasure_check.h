@@ -27,13 +27,13 @@ struct erasure_check {
   struct node_start start;
   struct buf missing;     /* what the last search has found, until nothing is left to do */
   uint64_t searched;      /* the last request that a search has answered */
-  bool has_unreadable;    /* that search could not decode a record, or the archive has lost objects */
+  bool is_incomplete;     /* that search could not decode a record, or the archive has lost objects */
   bool checks_opening;    /* it opened as the primary, and has not yet acted on a search */
   bool has_found_erasure; /* the node has suspended its keys for a record in this archive */
   bool was_unverified; /* it was unverified while a search failed or was slow, and no search has been complete since */
   bool watches;        /* a search on a copy has failed or was slow; the archive may return in parts */
-  uint64_t names_hash; /* of the records' names, when it last watched */
-  uint64_t watch_request;   /* the last request that a change of those names has caused */
+  uint64_t names_hash; /* of the records' names, when it last watched; 0 after a failure */
+  bool has_used_archive;    /* before it was opened */
   bool has_logged_failure;  /* the last attempt to apply erasures has failed */
   dw_lsn resume_lsn;        /* the suspension ends when this is applied; 0 if that is not known yet */
   struct erasure_set asked; /* those that the log has named to the operator, while a dispute is open; sorted by id */

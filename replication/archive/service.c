@@ -105,8 +105,7 @@ int archive_service_start(dw_engine *e) {
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &s->archive_maintenance.bucket);
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &erasures_bucket);
   erasure_check_init(&s->erasure_check, e, erasures_bucket);
-  engine_set_copy_check(e, check_copy);
-  engine_set_archiver(e, s, &s->archiver_thread); /* first, because a promotion can already begin */
+  engine_set_archiver(e, s, &s->archiver_thread, check_copy); /* first, because a promotion can already begin */
   if (rc == DW_OK) rc = erasure_check_start(&s->erasure_check);
   if (rc == DW_OK) rc = service_start(&s->maintenance_thread, run_maintenance, s, "dw-keeper");
   if (rc == DW_OK) rc = service_start(&s->archiver_thread, run_archiver, s, "dw-archiver");
@@ -139,7 +138,7 @@ void archive_service_stop(dw_engine *e) {
 void archive_service_destroy(dw_engine *e) {
   struct archive_service *s = engine_archiver(e);
   if (!s) return;
-  engine_set_archiver(e, NULL, NULL);
+  engine_set_archiver(e, NULL, NULL, NULL);
   service_destroy(&s->archiver_thread);
   service_destroy(&s->maintenance_thread);
   erasure_check_free(&s->erasure_check);

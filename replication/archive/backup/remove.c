@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/archive/backup/loss_detect.h"
+#include "replication/archive/log/loss_record.h"
 #include "replication/archive/backup/restore_range.h"
 #include "replication/archive/bucket/write_once.h"
 #include "wal/base/rfc3339.h"

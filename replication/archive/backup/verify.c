@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 #include "replication/archive/backup/backup_list.h"
-#include "replication/archive/backup/loss_detect.h"
+#include "replication/archive/log/loss_record.h"
 #include "replication/archive/backup/restore_range.h"
 #include "replication/archive/log/chain.h"
 #include "replication/archive/log/unreadable.h"

@@ -89,6 +89,7 @@ struct bucket {
   void *may_put_arg;
   char refusal[64];        /* the store's error code for the last request, or "" (unreadable.h) */
   bool keeps_versions;     /* a delete has only added a delete marker, and so freed no space */
+  bool has_new_marker;     /* a directory's marker was missing, and was then written again. The owner may reset it */
   bool write_once;         /* the result of the last write_once_probe (write_once.h) */
   uint32_t next_probe_day; /* days since 1970: when merging probes again */
   uint64_t locked_deletes; /* counted by write_once_try_delete */

@@ -31,6 +31,8 @@ struct folder {
   struct env *env;
   char root[BUCKET_URL_MAX + 1];
   bool swept;
+  uint64_t unmarked_ns;    /* the wall time since which the marker has been missing, or 0 */
+  uint64_t unmarked_inode; /* of the root directory when the marker was last missing; 0 if there was none */
 };
 
 struct path {
@@ -49,9 +51,23 @@ static bool go_up(const struct folder *f, struct path *p) {
   return strlen(p->text) > strlen(f->root);
 }
 
-static int check_mark(const struct folder *f) {
+/* A disk that is mounted again brings another directory, with an old marker. Not every file system has birth times. */
+static void watch_mark(struct folder *f, bool is_there) {
+  struct env_place at = {0};
+  if (f->env->ops->place) (void)f->env->ops->place(f->env, f->root, is_there ? BUCKET_MARK : ".", &at);
+  if (is_there) {
+    f->bucket.has_new_marker |= (at.dir_inode && at.dir_inode == f->unmarked_inode) || at.birth_ns > f->unmarked_ns;
+    f->unmarked_ns = 0;
+  } else {
+    if (!f->unmarked_ns) f->unmarked_ns = env_wall_ns(f->env);
+    f->unmarked_inode = at.dir_inode;
+  }
+}
+
+static int check_mark(struct folder *f) {
   bool there = false;
   int rc = f->env->ops->exists(f->env, path_of(f, BUCKET_MARK).text, &there);
+  if (rc == DW_OK && (!there || f->unmarked_ns)) watch_mark(f, there);
   if (rc || there) return rc;
   return dw_fail(DW_IO, "%s is not an archive, or its disk is not mounted: the file " BUCKET_MARK " is missing",
                  f->bucket.url);
@@ -92,7 +108,7 @@ static void names_free(struct names *all) {
 }
 
 /* `dir` is "" or ends with '/'. A missing directory counts as empty. */
-static int names_read(const struct folder *f, const char *dir, struct names *all) {
+static int names_read(struct folder *f, const char *dir, struct names *all) {
   struct path p = path_of(f, dir);
   p.text[strlen(p.text) - 1] = 0;
   int rc = f->env->ops->list(f->env, p.text, take_name, all);
@@ -228,7 +244,7 @@ static int folder_get(struct bucket *b, const char *name, uint64_t offset, size_
 }
 
 struct walk {
-  const struct folder *folder;
+  struct folder *folder;
   const char *prefix, *after;
   bool folders;
   bucket_visitor *visit;

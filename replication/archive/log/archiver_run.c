@@ -7,6 +7,7 @@
 #include "engine/encryption/encryption.h"
 #include "engine/role/removed.h"
 #include "engine/role/withhold.h"
+#include "replication/archive/log/loss_record.h"
 #include "replication/archive/log/catalog.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
@@ -28,10 +29,12 @@ void archiver_runner_free(struct archiver_runner *d) {
 int archiver_initialize(dw_engine *e, struct bucket *bucket) {
   if (!engine_epochs(e, NULL, 0)) return dw_fail(DW_STALE, "this node has no data yet");
   if (!withhold_is_inherited(e)) return bucket_begin(bucket);
-  struct buf byte = {0};
-  const int rc = bucket_get_range(bucket, BUCKET_MARK, 0, 1, &byte);
-  buf_free(&byte);
-  return rc ? dw_fail_prefix(rc, "this node has inherited a suspension, so it initializes no new archive") : DW_OK;
+  bool lacks_marker = false;
+  int rc = loss_marker_missing(bucket, &lacks_marker);
+  if (lacks_marker) rc = DW_NOT_FOUND;
+  return rc ? dw_fail_prefix(rc, "this node initializes no new archive while its keys are suspended. Bring the archive "
+                                 "back, or run 'dabbawal declare-copy HOST:PORT' on the primary")
+            : DW_OK;
 }
 
 /* Initializes the archive only if this node has never used it. After that, an empty directory means that the disk is
@@ -51,7 +54,12 @@ static int look_at_all(struct archiver_runner *d) {
   struct catalog c = {0};
   int rc = meet(d);
   if (rc == DW_OK) rc = catalog_load(&c, d->bucket, &d->log.cluster, d->log.oldest.lsn ? d->log.oldest.lsn : 1);
-  if (rc) return rc;
+  if (rc == DW_OK && !c.object_count) rc = loss_record_if_emptied(d->engine, d->bucket, &d->log.cluster);
+  if (rc) {
+    catalog_free(&c);
+    return rc;
+  }
+  d->has_noted_log = false;
   archiver_forget(&d->machine);
   d->keys = (struct archived_keys){0}; /* the archive may have lost them too */
   for (size_t i = 0; rc == DW_OK && i < c.object_count; i++)
@@ -170,6 +178,7 @@ uint64_t archiver_runner_step(struct archiver_runner *d) {
   if (engine_removed(d->engine)) a->archived.by_us = false;
   const bool failed_before = a->archived.error[0];
   const struct archiver_action action = archiver_next(a, &d->log, env_mono_ns(d->env));
+  if (!d->has_noted_log && a->tips.len) d->has_noted_log = engine_note_archive_has_log(d->engine, true) == DW_OK;
   engine_archived(d->engine, &a->archived);
   const int rc = action.kind == ARCHIVER_LOOK  ? look(d, &action.last)
                  : action.kind == ARCHIVER_PUT ? put(d, &action)

@@ -15,6 +15,7 @@ struct archiver_runner {
   struct committed_log log;
   struct archived_keys keys;
   bool met;            /* the location is known to be an initialized archive */
+  bool has_noted_log;  /* the node has recorded that the archive has its cluster's log */
   uint64_t beginnings; /* uploads that did not continue an earlier object, and so call for a base backup */
 };
 

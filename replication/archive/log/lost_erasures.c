@@ -187,39 +187,53 @@ static const struct epoch_record *find_fork(const struct history *h, const struc
   return NULL;
 }
 
-/* Returns the start after which all writes stay. If the record does not show where the histories diverge, and the
- * clocks do not either, it is the earliest start that is possible, because a deleted write cannot be restored. */
-static const struct epoch_record *first_kept_start(const struct history *h, const struct archived_history *theirs,
-                                                   const struct epoch_record *start, struct erasure_evidence seen) {
-  const struct epoch_record *fork = first_unshared_epoch(h->epochs, h->count, &theirs->epochs);
-  if (fork) return fork;
+/* Returns true if there was a failover from `since` on, before any epoch that has begun on a copy. */
+static bool has_failed_over(const struct history *h, const struct epoch_record *since) {
+  for (; since < h->epochs + h->count && since->gap != DW_GAP_COPY; since++)
+    if (is_failover(since)) return true;
+  return false;
+}
+
+/* For a record that does not show where the histories diverge. If the clocks do not show that either, the writes since
+ * the earliest possible start stay, because a deleted write cannot be restored. */
+static const struct epoch_record *first_kept_start(const struct history *h, const struct epoch_record *start,
+                                                   struct erasure_evidence seen) {
+  const struct epoch_record *fork;
   while (start->wall_ns / 1000000u < seen.recorded_ms && (fork = find_fork(h, start - 1, seen.reached))) start = fork;
   return start;
+}
+
+/* A record that has seemed to be from the future stays in dispute when this node's clock reaches its time. */
+static uint64_t age_ms_of(dw_engine *e, const struct node_start *node, const struct erasure *r) {
+  return node->has_served && erasure_set_find(node->disputed, &r->id) ? UINT64_MAX : erasure_age_ms(e, r->recorded_ms);
 }
 
 /* A fork that seems older than the erasure may have had a slow clock, or its original may have gone on. An operator
  * decides that, by declaring a copy. The writes since the fork stay in either case. */
 static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r,
                                 const struct archived_history *theirs, struct lost_at_start *lost) {
-  const uint64_t epoch = theirs->epoch, age_ms = erasure_age_ms(e, r->recorded_ms);
-  if (h->node.is_long_past && age_ms == UINT64_MAX) return DW_OK;
+  const uint64_t epoch = theirs->epoch, age_ms = age_ms_of(e, &h->node, r);
+  const size_t shared = shared_epoch_count(h->epochs, h->count, &theirs->epochs);
+  if (shared == h->count)
+    return DW_OK; /* that history has branched off after the last start, whatever the clocks say */
   struct erasure_evidence seen = erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, age_ms);
   if (seen.later_epoch) seen.later_epoch = h->node.first_epoch; /* a follower's start begins no epoch */
   const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
   const struct epoch_record *start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, seen.reached);
   if (!by_time && (r->remote || !seen.later_epoch)) return DW_OK;
   if (!start) start = by_time;
-  if (!start || is_failover(start) || is_covered(&h->own, r)) return DW_OK;
+  if (!start || is_covered(&h->own, r)) return DW_OK;
   const struct epoch_record *since = by_time ? by_time : start + 1;
-  const bool by_copy = ran_as_copy(h, since, UINT64_MAX);
+  const bool by_copy = ran_as_copy(h, since, UINT64_MAX), is_overruled = has_failed_over(h, since);
+  if (is_overruled && (r->remote || !by_copy)) return DW_OK;
   if (!by_copy && !epoch_is_in_last_term(h->epochs, h->count, start)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
-  lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
+  lost->by_successor |= !is_overruled && epoch_term(epoch) > epoch_term(start->epoch);
   if (!r->remote && !by_copy) {
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;
   }
-  start = first_kept_start(h, theirs, start, seen);
+  start = shared ? h->epochs + shared : first_kept_start(h, start, seen);
   if (start->start.lsn < h->oldest_lsn) { /* it must not keep the others from being applied */
     lost->beyond_log++;
     return DW_OK;
@@ -227,7 +241,8 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
   lost->by_copy |= by_copy;
   /* Data with a commit from after the erasure may have run beside the history that has the erasure. */
-  lost->is_disputed |= !r->remote && (!ran_as_copy(h, since, r->recorded_ms) || began_on_another_copy(h, theirs));
+  const bool may_be_concurrent = !ran_as_copy(h, since, r->recorded_ms) || (h->node.has_served && age_ms == UINT64_MAX);
+  lost->is_disputed |= !r->remote && (is_overruled || may_be_concurrent || began_on_another_copy(h, theirs));
   return erasure_set_add(&lost->set, r);
 }
 

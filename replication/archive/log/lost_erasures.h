@@ -30,7 +30,10 @@ struct node_start {
   uint64_t opened_epoch; /* the one in which it was opened as the primary, or 0 */
   uint64_t first_epoch;  /* the first one in which it has been the primary since it was opened, or 0 */
   bool is_copy;          /* judge this follower as if its applied data were now promoted with a copy's gap */
-  bool is_long_past;     /* the start has had its search, so a record from the future is new and shows a fast clock */
+  /* It has served its keys before a search. A record from the future may then be a new one of a copy with a fast
+   * clock, and need not mean that this node's clock is slow. */
+  bool has_served;
+  const struct erasure_set *disputed; /* those that wait for the operator's decision, sorted by id */
 };
 
 /* Zero-initialize it, and free set.bytes. */
@@ -47,7 +50,8 @@ struct lost_at_start {
   char doubtful[DW_ERASURE_ID_BYTES];
 };
 /* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a
- * start. Reads the store and the log, and has their errors. */
+ * start. A later start of a copy shows that the failover may have hidden a rollback, so such erasures are disputed.
+ * Reads the store and the log, and has their errors. */
 int lost_erasures_at_start(dw_engine *, const struct buf *missing, struct node_start, struct lost_at_start *);
 
 #endif

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/lifecycle/identity.h"
-#include "replication/archive/backup/loss_detect.h"
+#include "replication/archive/log/loss_record.h"
 #include "replication/archive/backup/remove.h"
 #include "replication/archive/backup/verify.h"
 #include "replication/cli/backup/archive_common.h"

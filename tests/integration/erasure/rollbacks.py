@@ -1,8 +1,11 @@
 """Helpers that take nodes back to copies from before an erasure."""
 
 import contextlib
+import fcntl
 import pathlib
+import re
 import shutil
+import signal
 
 from markers import Markers, archive_flags, await_record, erase, erasures, fill, token
 from nodes import await_settled, dabbawal, patiently
@@ -58,6 +61,55 @@ def archive_away(name="archive"):
         with contextlib.suppress(OSError):
             return pathlib.Path("away").rename(name)
     await_("the archive to return", is_back)
+
+
+@contextlib.contextmanager
+def damaged_record(erasure):
+    record = await_record(erasure)
+    content = record.read_bytes()
+    record.write_bytes(content[:10])
+    yield
+    record.write_bytes(content)
+
+
+@contextlib.contextmanager
+def slow_record(erasure):
+    """Yields the open record. A file lease makes the nodes wait when they open it."""
+    signal.signal(signal.SIGIO, signal.SIG_IGN)
+    with await_record(erasure).open("r+b") as file:
+        def has_lease():
+            with contextlib.suppress(BlockingIOError):  # a node is reading it
+                return fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK) == 0
+        await_("the lease", has_lease)
+        yield file
+
+
+def is_waiting_for_a_lease(node):
+    return re.search(rf"BREAKER +\w+ +{node.process.pid} ", pathlib.Path("/proc/locks").read_text())
+
+
+def erased_since_the_copy(primary, *followers):
+    """Returns the id. The nodes are stopped, and have declared copies from before that erasure."""
+    primary.start(*archive_flags(primary)).set("customer", SECRET)
+    for node in followers:
+        node.start("--primary", primary.listen, *archive_flags(primary))
+    lsn = primary.set("other", "stays")
+    for node in (primary, *followers):
+        node.await_lsn("applied_lsn", lsn)
+        node.await_archived(lsn)
+    copy_all([*followers, primary])
+    fill(primary.start())
+    start_all(followers)
+    primary.await_followers(len(followers), counting=False)
+    erasure = await_record(erase(primary, "--prefix", "customer")).name
+    roll_back([*followers, primary])
+    return erasure
+
+
+def hide_the_copy(node):
+    """A snapshot that has replaced its original looks like this."""
+    for name in ("PLACE", "UNVERIFIED"):
+        pathlib.Path(node.dir, name).unlink()
 
 
 def older_follower(primary, follower, *commands):

@@ -1,66 +1,21 @@
 """Tests that restarts, promotions and unreadable archives do not release suspended keys.   usage: suspensions_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan
 
-import contextlib
-import fcntl
 import pathlib
-import re
-import shutil
-import signal
 import socket
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import archive_flags, await_complete, await_record, erase, fill
+from markers import archive_flags, await_complete, await_record, erase
 from nodes import HOST, Router, await_settled, dabbawal, patiently, peers, preloaded, tool
 from processes import await_, eventually
-from rollbacks import (SECRET, SUSPENDED, UNREAD, archive_away, await_erased, cluster_with_an_erasure, copy_all, delete_disputed, older_follower, overrule, promote, recover_twice, roll_back, start_all)
-from s3_mock import Bucket, start_bucket
+from rollbacks import (SECRET, SUSPENDED, UNREAD, archive_away, await_erased, cluster_with_an_erasure, copy_all, damaged_record, delete_disputed,
+                       erased_since_the_copy, hide_the_copy, is_waiting_for_a_lease, older_follower, overrule, promote, recover_twice, roll_back,
+                       slow_record, start_all)
 from scenes import BUILD, play, says
 from shard_cli import LOW, shard
 from shard_cluster import Shards
-
-IN_S3 = "--archive", "s3://bucket/emptied", "--archive-interval", "50ms"
-
-
-@contextlib.contextmanager
-def slow_record(erasure):
-    """Yields the open record. A file lease makes the nodes wait when they open it."""
-    signal.signal(signal.SIGIO, signal.SIG_IGN)
-    with await_record(erasure).open("r+b") as file:
-        def has_lease():
-            with contextlib.suppress(BlockingIOError):  # a node is reading it
-                return fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK) == 0
-        await_("the lease", has_lease)
-        yield file
-
-
-@contextlib.contextmanager
-def damaged_record(erasure):
-    record = await_record(erasure)
-    content = record.read_bytes()
-    record.write_bytes(content[:10])
-    yield
-    record.write_bytes(content)
-
-
-def erased_since_the_copy(primary, *followers):
-    """Returns the id. The nodes are stopped, and have declared copies from before that erasure."""
-    primary.start(*archive_flags(primary)).set("customer", SECRET)
-    for node in followers:
-        node.start("--primary", primary.listen, *archive_flags(primary))
-    lsn = primary.set("other", "stays")
-    for node in (primary, *followers):
-        node.await_lsn("applied_lsn", lsn)
-        node.await_archived(lsn)
-    copy_all([*followers, primary])
-    fill(primary.start())
-    start_all(followers)
-    primary.await_followers(len(followers), counting=False)
-    erasure = await_record(erase(primary, "--prefix", "customer")).name
-    roll_back([*followers, primary])
-    return erasure
 
 
 def hanging_archive(node, silent):
@@ -68,12 +23,6 @@ def hanging_archive(node, silent):
     node.env = {"AWS_ENDPOINT_URL": f"http://{HOST}:{silent.getsockname()[1]}", "no_proxy": "*",
                 "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
     return "--archive", "s3://bucket/hangs"
-
-
-def hide_the_copy(node):
-    """A snapshot that has replaced its original looks like this."""
-    for name in ("PLACE", "UNVERIFIED"):
-        pathlib.Path(node.dir, name).unlink()
 
 
 def new_followers_of_a_suspended_copy_serve_no_keys(primary, follower, empty, without_archive):
@@ -145,7 +94,7 @@ def a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension(primar
         follower.await_lsn("applied_lsn", 2)
         follower.await_finding("keys-suspended")
         primary.kill()
-        await_("its search", lambda: re.search(rf"BREAKER +\w+ +{follower.process.pid} ", pathlib.Path("/proc/locks").read_text()))
+        await_("its search", lambda: is_waiting_for_a_lease(follower))
         dabbawal("declare-copy", follower.address)
         promote(follower)
         says(follower.ask("GET", "customer"), *UNREAD)
@@ -450,95 +399,6 @@ def a_declaration_interrupts_nothing_if_the_archive_answers(node):
     assert "serves no keys" not in node.stop().log()
 
 
-def empty_the_bucket(node):
-    """Returns the objects. The node is stopped, and has a declared copy from before an erasure."""
-    node.start(*IN_S3).await_archived(node.set("customer", SECRET))
-    copy_all([node])
-    erase(node.start(), "customer")
-    roll_back([node])
-    lost, Bucket.objects = Bucket.objects, {}
-    return lost
-
-
-def put_back(objects, node):
-    def is_acknowledged():  # a node may still report the log that it had missed
-        for name in [name for name in list(Bucket.objects) if name.endswith(".loss")]:
-            del Bucket.objects[name]
-        return node.ask("GET", "customer") is None
-    Bucket.objects.update(objects)
-    await_("the keys", is_acknowledged)
-
-
-def an_emptied_bucket_does_not_count_as_read(primary, follower):
-    start_bucket()
-    lost = empty_the_bucket(primary)
-    says(primary.start().ask("GET", "customer"), *UNREAD)
-    follower.start("--primary", primary.listen, *IN_S3).await_finding("keys-suspended")
-    primary.await_finding("archive-loss")
-    await_("the new marker", lambda: "emptied/dabbawal-archive" in Bucket.objects)
-    says(primary.restart().ask("GET", "customer"), *UNREAD)
-    record = next(name for name in list(Bucket.objects) if name.endswith(".loss"))
-    primary.await_log("the archive has lost objects", record.removeprefix("emptied/"))
-    put_back(lost, primary)
-    await_erased(follower)
-
-
-def another_cluster_in_an_emptied_bucket_does_not_hide_the_loss(node, other):
-    start_bucket()
-    other.start(*IN_S3).await_archived(other.set("other", "stays"))
-    other.stop()
-    lost = empty_the_bucket(node)
-    other.start()
-    await_("the new marker", lambda: "emptied/dabbawal-archive" in Bucket.objects)
-    says(node.start().ask("GET", "customer"), *UNREAD)
-    put_back(lost, node)
-
-
-def a_new_follower_does_not_replace_the_archive_that_its_primary_awaits(primary, follower):
-    """The directory looks like a disk that is not mounted."""
-    erased_since_the_copy(primary)
-    with archive_away():
-        follower.start("--primary", primary.start().listen, *archive_flags(primary)).await_lsn("applied_lsn", 2)
-        primary.kill()
-        promote(follower)
-        says(follower.ask("GET", "customer"), *UNREAD)
-        says(follower.restart().ask("GET", "customer"), *UNREAD)
-        assert not any(pathlib.Path("archive").iterdir())
-    await_erased(follower)
-
-
-@clock.controlled()
-def a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive(node):
-    record = await_record(erased_since_the_copy(node))
-    aside = record.rename("record")
-    with archive_away():
-        says(node.start().ask("GET", "customer"), *UNREAD)
-    await_("the key", lambda: node.ask("GET", "customer") == SECRET)
-    aside.rename(record)
-    await_("the erasure", lambda: clock.skip(10) or node.ask("GET", "customer") is None)
-
-
-@clock.controlled()
-def a_recovered_primary_ignores_the_erasure_of_a_clone_with_a_fast_clock(node, clone):
-    node.start(*archive_flags(node)).await_archived(node.set("customer", SECRET))
-    dabbawal("declare-copy", node.stop().dir)
-    with archive_away():
-        says(node.start().ask("GET", "customer"), *UNREAD)
-    await_("the key", lambda: node.ask("GET", "customer") == SECRET)
-    node.await_archived()
-    node.freeze()
-    shutil.copytree(node.dir, clone.dir, ignore=shutil.ignore_patterns("PLACE", "*.sock"))
-    clock.advance(86400)
-    record = await_record(erase(clone.start(*archive_flags(node)), "customer"))
-    clone.kill()
-    clock.advance(-86400)
-    record.with_name("f" * 32).write_text("damaged, so that the search is logged")
-    node.thaw()
-    await_("the search", lambda: clock.skip(10) or "cannot read an archived erasure" in node.log())
-    assert "from its archive again" not in node.stop().log()
-    assert node.start("--name", "without-archive").call("GET", "customer") == SECRET
-
-
 def a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too(primary, follower):
     """The operator has forgotten to declare the primary."""
     erased_since_the_copy(primary, follower)
@@ -555,12 +415,9 @@ def a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too(primary, fol
     await_erased(follower)
 
 
-play(a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive, a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too,
-     a_recovered_primary_ignores_the_erasure_of_a_clone_with_a_fast_clock,
+play(a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too,
      a_running_primary_that_is_declared_a_copy_waits_for_its_archive, a_running_follower_that_is_declared_a_copy_waits_for_its_archive,
      a_declaration_does_not_wait_long_for_an_archive_that_hangs, a_declaration_interrupts_nothing_if_the_archive_answers,
-     an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_bucket_does_not_hide_the_loss,
-     a_new_follower_does_not_replace_the_archive_that_its_primary_awaits,
      a_copy_that_serves_applies_a_record_once_it_is_repaired, a_damaged_record_does_not_end_a_dispute,
      an_inspection_without_the_archive_does_not_count_as_a_search, a_promoted_follower_serves_once_its_archive_shows_no_erasure,
      a_follower_that_lacked_an_erasure_needs_no_archive_to_receive_it, a_running_primary_that_learns_that_it_is_a_copy_waits_for_its_archive,

@@ -1,0 +1,166 @@
+"""Tests searches of the archive that come after a node has served its keys.   usage: late_searches_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan
+
+import pathlib
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import clock
+from markers import archive_flags, await_record, erase, fill
+from nodes import await_settled, dabbawal
+from processes import await_, eventually
+from rollbacks import (SECRET, archive_away, await_erased, cluster_with_an_erasure, damaged_record, delete_disputed, erased_since_the_copy,
+                       hide_the_copy, is_waiting_for_a_lease, older_follower, overrule, promote, slow_record, start_all)
+from scenes import play, says
+
+DAY = 86400
+DISPUTED = "An operator must decide"
+
+
+def clone_of(node, clone):
+    """Nothing tells the clone that it is a copy."""
+    shutil.copytree(node.dir, clone.dir, ignore=shutil.ignore_patterns("PLACE", "*.sock"))
+
+
+def erase_in(clone, clock_error):
+    """Returns the id."""
+    clock.advance(clock_error)
+    fill(clone.start(*archive_flags(clone)))
+    erasure = await_record(erase(clone, "customer")).name
+    clone.kill()
+    clock.advance(-clock_error)
+    return erasure
+
+
+def await_dispute(node):
+    says(eventually("the search", lambda: clock.skip(10) or node.ask("GET", "customer"), lambda reply: reply != SECRET) or "", DISPUTED)
+
+
+def await_search(node, erasure):
+    """Returns once the node has read the record twice, and so has acted on the first search."""
+    for _ in range(2):
+        with slow_record(erasure):
+            await_("the search", lambda: clock.skip(10) or is_waiting_for_a_lease(node) or node.ask("GET", "customer") is None)
+
+
+def stop_with_a_key(node):
+    node.start(*archive_flags(node)).await_archived(node.set("customer", SECRET))
+    return node.stop()
+
+
+def serve_despite_a_damaged_record(node):
+    dabbawal("declare-copy", node.dir)
+    records = next(pathlib.Path("archive").glob("*/log")).with_name("erasures")
+    records.mkdir(exist_ok=True)
+    damaged = records / ("f" * 32)
+    damaged.write_text("damaged")
+    overrule(node.start()).await_archived()
+    return damaged
+
+
+@clock.controlled()
+def a_recovered_primary_ignores_its_clone_with_a_fast_clock(node, clone):
+    serve_despite_a_damaged_record(stop_with_a_key(node))
+    node.freeze()
+    clone_of(node, clone)
+    erasure = erase_in(clone, DAY)
+    node.thaw()
+    await_search(node, erasure)
+    assert node.call("GET", "customer") == SECRET
+    assert node.restart("--name", "without-archive").call("GET", "customer") == SECRET
+
+
+@clock.controlled()
+def a_declaration_disputes_the_erasure_of_a_clone_with_a_fast_clock(node, clone):
+    """The erasure seems to be newer than the node's last commit, as after a rollback."""
+    clone_of(stop_with_a_key(node), clone)
+    node.start().freeze()
+    erasure = erase_in(clone, DAY)
+    node.thaw()
+    dabbawal("declare-copy", node.address)
+    says(node.ask("GET", "customer") or "", DISPUTED)
+    delete_disputed(erasure, node)
+
+
+@clock.controlled()
+def a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock(node, clone):
+    clone_of(stop_with_a_key(node), clone)
+    damaged = serve_despite_a_damaged_record(node)
+    node.freeze()
+    erasure = erase_in(clone, DAY)
+    node.thaw()
+    await_dispute(node)
+    damaged.unlink()
+    delete_disputed(erasure, node)
+
+
+@clock.controlled()
+def a_serving_copy_with_a_slow_clock_disputes_its_own_erasure(node):
+    """The dispute must not end when the clock reaches the time of the erasure."""
+    erasure = erased_since_the_copy(node)
+    clock.advance(-DAY)
+    with damaged_record(erasure):
+        overrule(node.start())
+    await_dispute(node)
+    clock.skip(2 * DAY)
+    await_search(node, erasure)
+    says(node.ask("GET", "customer"), DISPUTED)
+    dabbawal("declare-copy", node.address)
+    await_erased(node)
+
+
+def confirm_the_dispute(primary, *followers):
+    for node in (primary, *followers):
+        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
+    dabbawal("declare-copy", primary.address)
+    for node in (primary, *followers):
+        await_erased(node)
+        assert node.call("MGET", "customer:new", "other") == ["stays", "stays"]
+
+
+def a_declaration_finds_the_erasure_that_an_election_has_hidden(processes):
+    cluster = cluster_with_an_erasure(processes)
+    for node in cluster.nodes:
+        hide_the_copy(node)
+    await_settled(start_all(cluster.nodes))
+    cluster.call("SET", "customer:new", "stays")
+    says(dabbawal("declare-copy", cluster.primary.address), "serves no keys for now")
+    confirm_the_dispute(cluster.primary, *cluster.followers)
+
+
+def a_declared_start_finds_the_erasure_that_a_promotion_has_hidden(primary, follower):
+    hide_the_copy(older_follower(primary, follower))
+    promote(follower.start())
+    follower.set("customer:new", "stays")
+    dabbawal("declare-copy", follower.stop().dir)
+    confirm_the_dispute(follower.start())
+
+
+def a_declaration_finds_the_erasure_of_a_start_before_a_failover(primary, follower):
+    erased_since_the_copy(primary, follower)
+    for node in (primary, follower):
+        hide_the_copy(node)
+    with archive_away():
+        follower.start().await_lsn("applied_lsn", primary.start().set("customer:new", "stays"))
+        primary.kill()
+        promote(follower)
+    dabbawal("declare-copy", follower.stop().dir)
+    confirm_the_dispute(follower.start())
+
+
+@clock.controlled()
+def a_declared_start_does_not_apply_the_erasure_of_a_clone_from_before_a_failover(primary, follower, clone):
+    clone_of(stop_with_a_key(primary), clone)
+    follower.start("--primary", primary.start().listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.set("other", "stays"))
+    erasure = erase_in(clone, 0)
+    primary.kill()
+    promote(follower)
+    dabbawal("declare-copy", follower.stop().dir)
+    delete_disputed(erasure, follower.start())
+
+
+play(a_recovered_primary_ignores_its_clone_with_a_fast_clock, a_declaration_disputes_the_erasure_of_a_clone_with_a_fast_clock,
+     a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock, a_serving_copy_with_a_slow_clock_disputes_its_own_erasure,
+     a_declaration_finds_the_erasure_that_an_election_has_hidden, a_declared_start_finds_the_erasure_that_a_promotion_has_hidden,
+     a_declaration_finds_the_erasure_of_a_start_before_a_failover, a_declared_start_does_not_apply_the_erasure_of_a_clone_from_before_a_failover)
