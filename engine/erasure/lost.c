@@ -119,7 +119,7 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   char why[340];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
   const size_t shared = shared_epoch_count(epochs, count, follower);
-  if (!start || !epoch_is_in_last_term(epochs, count, start)) return;
+  if (!start || shared == count || !epoch_is_in_last_term(epochs, count, start)) return;
   if (shared && epochs + shared < start) start = epochs + shared; /* a restart after the fork has lost nothing */
   if (start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
   if (withhold_check_role(e) || !lacks_erasure(e, &seen)) return;
@@ -211,23 +211,68 @@ static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   return rc ? rc : erasure_put(v, out, &r, false);
 }
 
-/* Once the first write has passed the log leader, the log has all writes from before the suspension. The records come
- * last, so that the next attempt finds the erasures missing again if this one fails. */
-int erasures_apply_lost(dw_engine *e, struct erasure_set *set, const struct epoch_record *start, uint64_t *kept) {
-  const unsigned call = engine_call_begin(e); /* so that closing the engine ends a long scan */
-  int rc = engine_upgrade(e, true, NULL);
-  struct later_writes writes = {.erasures = set, .tag = engine_value_tag(e), .start = start};
-  struct cleanup c = {.e = e, .set = set, .restoring = true, .later = &writes};
-  for (size_t i = 0; i < erasure_set_count(set); i++) erasure_set_at(set, i)->keys = 0;
-  if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_first, &c}, NULL);
-  if (rc == DW_OK) rc = find_later_writes(e, &writes);
+static const struct epoch_record *start_of(const struct erasure_repair *lost, size_t i) {
+  return (const struct epoch_record *)(const void *)lost->starts.data + i;
+}
+
+/* Returns the latest start before this epoch, or NULL. */
+static const struct epoch_record *latest_start(const struct erasure_repair *lost, uint64_t before_epoch) {
+  const struct epoch_record *latest = NULL;
+  for (size_t i = 0; i < erasure_set_count(&lost->set); i++) {
+    const struct epoch_record *start = start_of(lost, i);
+    if (start->epoch < before_epoch && (!latest || start->epoch > latest->epoch)) latest = start;
+  }
+  return latest;
+}
+
+/* Deletes the keys of the erasures that this start has lost, and adds those erasures to `deleted`. */
+static int delete_lost_by(struct cleanup c, const struct erasure_repair *lost, const struct epoch_record *start,
+                          struct erasure_set *deleted, uint64_t *kept) {
+  struct erasure_set set = {0};
+  struct later_writes writes = {.erasures = &set, .tag = engine_value_tag(c.e), .start = start};
+  int rc = DW_OK;
+  c.set = &set;
+  c.later = &writes;
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&lost->set); i++)
+    if (start_of(lost, i)->epoch == start->epoch) rc = erasure_set_add(&set, erasure_set_at(&lost->set, i));
+  for (size_t i = 0; i < erasure_set_count(&set); i++) erasure_set_at(&set, i)->keys = 0;
+  if (rc == DW_OK) rc = find_later_writes(c.e, &writes);
   if (rc == DW_OK) rc = cleanup_delete_older(&c);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++) {
-    struct repeated_record record = {&c, *erasure_set_at(set, i)};
+  if (rc == DW_OK) rc = buf_append(&deleted->bytes, set.bytes.data, set.bytes.len);
+  *kept += c.kept;
+  later_writes_free(&writes);
+  buf_free(&set.bytes);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* Once the first write has passed the log leader, the log has all writes from before the suspension. The latest start
+ * comes first, because it keeps the fewest keys, and a repair counts as a later write for the others. The records come
+ * last, so that the next attempt finds the erasures missing again if this one fails. */
+int erasures_apply_lost(dw_engine *e, struct erasure_repair *lost, size_t *applied, uint64_t *kept) {
+  const unsigned call = engine_call_begin(e); /* so that closing the engine ends a long scan */
+  struct erasure_set deleted = {0};
+  struct cleanup c = {.e = e, .set = &lost->set, .restoring = true};
+  int rc = engine_upgrade(e, true, NULL);
+  *kept = 0;
+  if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_first, &c}, NULL);
+  for (auto start = latest_start(lost, UINT64_MAX); rc == DW_OK && start; start = latest_start(lost, start->epoch))
+    rc = delete_lost_by(c, lost, start, &deleted, kept);
+  *applied = erasure_set_count(&deleted);
+  for (size_t i = 0; rc == DW_OK && i < *applied; i++) {
+    struct repeated_record record = {&c, *erasure_set_at(&deleted, i)};
     rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, &record}, NULL);
   }
-  *kept = c.kept;
-  later_writes_free(&writes);
+  buf_free(&deleted.bytes);
   engine_call_end(e, call);
   return rc;
+}
+
+int erasure_repair_add(struct erasure_repair *lost, const struct erasure *r, const struct epoch_record *start) {
+  const int rc = buf_append(&lost->starts, start, sizeof *start);
+  return rc ? rc : erasure_set_add(&lost->set, r);
+}
+
+void erasure_repair_free(struct erasure_repair *lost) {
+  buf_free(&lost->set.bytes);
+  buf_free(&lost->starts);
 }

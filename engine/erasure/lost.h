@@ -54,9 +54,17 @@ uint64_t erasures_opened_epoch(dw_engine *);
  * Blocks, and has the errors of reading the log. */
 int erasures_commit_ms(dw_engine *, dw_lsn, uint64_t *ms);
 
-/* For a primary whose keys are suspended (engine/role/withhold.h). Deletes the keys, apart from what was written to
- * them since `start`, and records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and
- * deletes nothing, if the log cannot show those writes. After any other error, it can be called again. Blocks. */
-int erasures_apply_lost(dw_engine *, struct erasure_set *, const struct epoch_record *start, uint64_t *kept);
+/* Erasures to apply again. Zero-initialize it. */
+struct erasure_repair {
+  struct erasure_set set;
+  struct buf starts; /* for each one, the struct epoch_record of the start that has lost it */
+};
+int erasure_repair_add(struct erasure_repair *, const struct erasure *, const struct epoch_record *start);
+void erasure_repair_free(struct erasure_repair *);
+
+/* For a primary whose keys are suspended (engine/role/withhold.h). Deletes each erasure's keys, apart from what was
+ * written to them since its start, and records it again. It skips an erasure if the log cannot show those writes.
+ * *applied counts the others, and *kept the keys with such writes. After an error, it can be called again. Blocks. */
+int erasures_apply_lost(dw_engine *, struct erasure_repair *, size_t *applied, uint64_t *kept);
 
 #endif

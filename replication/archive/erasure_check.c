@@ -10,8 +10,8 @@
 #include "engine/role/history.h"
 #include "engine/role/quorum.h"
 #include "engine/role/withhold.h"
-#include "replication/archive/log/loss_record.h"
 #include "replication/archive/log/archiver_run.h"
+#include "replication/archive/log/loss_record.h"
 #include "wal/base/hash.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
@@ -33,6 +33,10 @@
 static uint64_t current_epoch(dw_engine *e) {
   struct epoch_record last;
   return engine_last_epochs(e, &last, 1) ? last.epoch : 0;
+}
+
+static size_t lost_count(const struct lost_at_start *lost) {
+  return erasure_set_count(&lost->repair.set);
 }
 
 /* New commits would keep a former primary from simply following its successor. */
@@ -85,24 +89,23 @@ static void suspend_for_erasure(struct erasure_check *c, const char *why, bool r
 static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
   uint64_t kept = 0;
-  const size_t count = erasure_set_count(&lost->set);
+  size_t applied = 0;
   suspend_for_erasure(c, APPLYING, !c->has_logged_failure); /* the commit may need a new follower */
-  const int rc = erasures_apply_lost(e, &lost->set, &lost->start, &kept);
+  const int rc = erasures_apply_lost(e, &lost->repair, &applied, &kept);
   const struct dw_message why = dw_error_keep();
-  if (rc == DW_OK) {
+  if (rc == DW_OK) lost->beyond_log += lost_count(lost) - applied; /* no further attempt would change that */
+  if (rc == DW_OK && applied) {
     engine_log(e, DW_LOG_WARN,
                "this node was started from older data, so it has applied %zu erasures from its archive again. %" PRIu64
                " of their keys stay, because they were written since",
-               count, kept);
-    withhold_end_upstream(e);
-  } else if (rc == DW_NOT_FOUND) { /* no further attempt would change that */
-    lost->beyond_log += count;
-  } else if (rc != DW_CLOSED && !c->has_logged_failure) {
+               applied, kept);
+    if (applied == lost_count(lost)) withhold_end_upstream(e);
+  } else if (rc && rc != DW_CLOSED && !c->has_logged_failure) {
     engine_log(e, DW_LOG_ERROR, "cannot apply the archive's erasures again; will retry: %s", why.text);
   }
-  c->has_logged_failure = rc != DW_OK && rc != DW_NOT_FOUND;
+  c->has_logged_failure = rc != DW_OK;
   withhold_refuse_checkpoints(e, false);
-  return !c->has_logged_failure;
+  return rc == DW_OK;
 }
 
 /* Logs the erasures that the operator has not seen yet. Returns true if there are any. */
@@ -132,8 +135,8 @@ static bool ask_operator(struct erasure_check *c, const struct erasure_set *set)
  * declaration confirms only the erasures that were named before it, and that a search has still found after it. */
 static bool awaits_operator(struct erasure_check *c, const struct lost_at_start *lost) {
   dw_engine *e = c->engine;
-  if (!erasure_set_count(&lost->set) || (!lost->is_disputed && !erasure_set_count(&c->asked))) return false;
-  const bool has_new = ask_operator(c, &lost->set);
+  if (!lost_count(lost) || (!lost->is_disputed && !erasure_set_count(&c->asked))) return false;
+  const bool has_new = ask_operator(c, &lost->repair.set);
   if (!has_new && engine_is_primary(e) && c->declared_epoch > c->asked_epoch) return false;
   suspend_for_erasure(c, DISPUTED, !c->start.is_copy); /* a copy may need other nodes for its election */
   return true;
@@ -143,7 +146,7 @@ static bool awaits_operator(struct erasure_check *c, const struct lost_at_start 
 static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
   const bool has_not_served = c->is_opening || (c->checks_opening && withhold_is_suspended(e));
-  const bool applies = erasure_set_count(&lost->set) && (lost->by_copy || has_not_served || c->has_logged_failure);
+  const bool applies = lost_count(lost) && (lost->by_copy || has_not_served || c->has_logged_failure);
   const bool has_just_opened = c->checks_opening && epoch_term(c->start.opened_epoch) == epoch_term(current_epoch(e));
   if (has_just_opened && (leave_to_operator(e, lost) || ((applies || lost->beyond_log) && leave_to_successor(e, lost))))
     return true;
@@ -177,12 +180,13 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   const bool is_primary = engine_is_primary(e);
   uint64_t again_ns = 0;
   c->start.is_copy = is_copy && !is_primary;
+  c->start.has_served = c->has_served;
   if (is_primary && !c->start.first_epoch) c->start.first_epoch = current_epoch(e);
   if (withhold_check_role(e)) c->missing.len = 0;
   const bool may_hide_dispute = c->is_incomplete && erasure_set_count(&c->asked); /* its record may be damaged */
-  if (lost_erasures_at_start(e, &c->missing, c->start, &lost) || (may_hide_dispute && !erasure_set_count(&lost.set))) {
+  if (lost_erasures_at_start(e, &c->missing, c->start, &lost) || (may_hide_dispute && !lost_count(&lost))) {
     again_ns = RETRY_NS;
-  } else if (!erasure_set_count(&lost.set) && (c->missing.len || c->has_found_erasure) && withhold_is_suspended(e) &&
+  } else if (!lost_count(&lost) && (c->missing.len || c->has_found_erasure) && withhold_is_suspended(e) &&
              may_be_unapplied(c)) {
     again_ns = POLL_NS;
   } else if (is_primary) {
@@ -198,8 +202,8 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
     c->was_unverified = false;
     again_ns = 1;
   }
-  if (erasure_set_count(&lost.set) || !again_ns) c->resume_lsn = 0;
-  buf_free(&lost.set.bytes);
+  if (lost_count(&lost) || !again_ns) c->resume_lsn = 0;
+  erasure_repair_free(&lost.repair);
   if (again_ns) return again_ns;
   if (has_found_all(c)) c->checks_opening = c->was_unverified = false;
   buf_free(&c->asked.bytes);
@@ -219,6 +223,10 @@ static void set_phase(struct erasure_check *c, enum erasure_check_phase phase) {
   if (phase == CHECK_ASKING) c->asked_ns = env_mono_ns(engine_env(c->engine));
   pthread_cond_broadcast(&c->changed);
   pthread_mutex_unlock(&c->mu);
+}
+
+static void note_if_serving(struct erasure_check *c) {
+  if (!c->is_opening && !withhold_is_suspended(c->engine)) c->has_served = true;
 }
 
 static bool is_new_archive(dw_engine *e) {
@@ -301,7 +309,7 @@ static bool have_records_changed(struct erasure_check *c) {
   return c->names_hash != before;
 }
 
-/* The operator may delete a record that is disputed, repair one that is damaged, or bring one back. */
+/* The operator may delete a disputed record, repair a damaged one, acknowledge a loss, or bring records back. */
 static bool is_search_due(struct erasure_check *c, uint64_t request) {
   return c->searched < request || erasure_set_count(&c->asked) || c->is_incomplete ||
          (c->watches && have_records_changed(c));
@@ -326,7 +334,7 @@ static void run(void *arg) {
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
     if (is_search_due(c, request)) {
-      c->start.has_served |= !c->is_opening && !withhold_is_suspended(c->engine);
+      note_if_serving(c);
       if (search(c) == DW_OK)
         c->searched = request;
       else
@@ -367,6 +375,7 @@ static void request_if_due(struct erasure_check *c, bool is_due) {
  * must not keep a cluster from having a primary. */
 static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_ns, bool is_copy) {
   struct env *env = engine_env(c->engine);
+  note_if_serving(c); /* the thread may be stuck in a search until the keys are suspended */
   pthread_mutex_lock(&c->mu);
   request_if_due(c, is_due);
   const uint64_t request = c->requested, began_ns = c->phase == CHECK_ASKING ? c->asked_ns : env_mono_ns(env);

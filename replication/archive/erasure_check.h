@@ -22,6 +22,7 @@ struct erasure_check {
   struct service thread;
   atomic_bool is_opening;   /* the engine has no users yet */
   atomic_bool is_candidate; /* a promotion with a copy's gap is running */
+  atomic_bool has_served;   /* as in struct node_start */
 
   /* Only the thread uses these. */
   struct node_start start;

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/archive/log/loss_record.h"
 #include "replication/archive/backup/restore_range.h"
 #include "replication/archive/bucket/write_once.h"
+#include "replication/archive/log/loss_record.h"
 #include "wal/base/rfc3339.h"
 
 #define MAX_CLUSTERS 256u

@@ -11,9 +11,9 @@
 #include <stdlib.h>
 
 #include "replication/archive/backup/backup_list.h"
-#include "replication/archive/log/loss_record.h"
 #include "replication/archive/backup/restore_range.h"
 #include "replication/archive/log/chain.h"
+#include "replication/archive/log/loss_record.h"
 #include "replication/archive/log/unreadable.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"

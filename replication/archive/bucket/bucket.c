@@ -141,6 +141,16 @@ int bucket_list_folders(struct bucket *b, const char *prefix, bucket_visitor *vi
   return list(b, prefix, "", true, visit, arg);
 }
 
+static int see_any(void *has_any, const struct bucket_entry *) {
+  *(bool *)has_any = true;
+  return BUCKET_STOP;
+}
+
+int bucket_has_any(struct bucket *b, const char *prefix, bool *has_any) {
+  *has_any = false;
+  return bucket_list(b, prefix, NULL, see_any, has_any);
+}
+
 int bucket_delete(struct bucket *b, const char *name) {
   int rc = admit(b, name);
   return rc ? rc : b->ops->remove(b, name);

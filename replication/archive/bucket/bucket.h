@@ -122,6 +122,7 @@ int bucket_list(struct bucket *, const char *prefix, const char *after, bucket_v
 /* Lists one level, in the same order: the objects with no further '/' after `prefix`, and one entry for each
  * subdirectory. After a crash, an empty subdirectory may appear. */
 int bucket_list_folders(struct bucket *, const char *prefix, bucket_visitor *, void *arg);
+int bucket_has_any(struct bucket *, const char *prefix, bool *has_any); /* whether bucket_list would visit an object */
 
 int bucket_delete(struct bucket *, const char *name); /* returns DW_OK if the object does not exist */
 

@@ -58,7 +58,8 @@ static void watch_mark(struct folder *f, bool is_there) {
   if (is_there) {
     f->bucket.has_new_marker |= (at.dir_inode && at.dir_inode == f->unmarked_inode) || at.birth_ns > f->unmarked_ns;
     f->unmarked_ns = 0;
-  } else {
+  } else if (f->env->ops->exists(f->env, path_of(f, BUCKET_MARK).text, &is_there) == DW_OK && !is_there) {
+    /* No mount has come between the two looks, so `at` is the directory without the marker. */
     if (!f->unmarked_ns) f->unmarked_ns = env_wall_ns(f->env);
     f->unmarked_inode = at.dir_inode;
   }

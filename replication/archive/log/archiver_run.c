@@ -7,8 +7,8 @@
 #include "engine/encryption/encryption.h"
 #include "engine/role/removed.h"
 #include "engine/role/withhold.h"
-#include "replication/archive/log/loss_record.h"
 #include "replication/archive/log/catalog.h"
+#include "replication/archive/log/loss_record.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
@@ -32,8 +32,8 @@ int archiver_initialize(dw_engine *e, struct bucket *bucket) {
   bool lacks_marker = false;
   int rc = loss_marker_missing(bucket, &lacks_marker);
   if (lacks_marker) rc = DW_NOT_FOUND;
-  return rc ? dw_fail_prefix(rc, "this node initializes no new archive while its keys are suspended. Bring the archive "
-                                 "back, or run 'dabbawal declare-copy HOST:PORT' on the primary")
+  return rc ? dw_fail_prefix(rc,
+                             "this node initializes no new archive while its keys are suspended; see the primary's log")
             : DW_OK;
 }
 
@@ -54,7 +54,7 @@ static int look_at_all(struct archiver_runner *d) {
   struct catalog c = {0};
   int rc = meet(d);
   if (rc == DW_OK) rc = catalog_load(&c, d->bucket, &d->log.cluster, d->log.oldest.lsn ? d->log.oldest.lsn : 1);
-  if (rc == DW_OK && !c.object_count) rc = loss_record_if_emptied(d->engine, d->bucket, &d->log.cluster);
+  if (rc == DW_OK) rc = loss_record_if_emptied(d->engine, d->bucket, &d->log.cluster);
   if (rc) {
     catalog_free(&c);
     return rc;

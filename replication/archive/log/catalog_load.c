@@ -241,12 +241,6 @@ struct clusters {
   size_t cap, count;
 };
 
-static int see_any(void *arg, const struct bucket_entry *entry) {
-  (void)entry;
-  *(bool *)arg = true;
-  return BUCKET_STOP;
-}
-
 static int see_cluster(void *arg, const struct bucket_entry *entry) {
   struct clusters *found = arg;
   struct hash128 cluster;
@@ -254,7 +248,7 @@ static int see_cluster(void *arg, const struct bucket_entry *entry) {
   if (!archive_name_hash(&at, '/', &cluster)) return DW_OK;
   /* A versioned bucket may still list a prefix whose objects have all been deleted. */
   bool has_objects = false;
-  const int rc = bucket_list(found->bucket, archive_name(&cluster, "").text, NULL, see_any, &has_objects);
+  const int rc = bucket_has_any(found->bucket, archive_name(&cluster, "").text, &has_objects);
   if (rc || !has_objects) return rc;
   if (found->count < found->cap) found->out[found->count] = cluster;
   found->count++;

@@ -62,18 +62,13 @@ int loss_marker_missing(struct bucket *bucket, bool *missing) {
   return *missing || unreadable_explain(bucket, rc) ? DW_OK : rc;
 }
 
-static int see_any(void *has_any, const struct bucket_entry *) {
-  *(bool *)has_any = true;
-  return BUCKET_STOP;
-}
-
-/* Retention can delete all of the log, but leaves names that sort after it. The node forgets that it has archived, so
- * that the operator can acknowledge the loss even if the node has no log to upload. */
+/* Retention and merging always keep the newest commit. The node forgets that it has archived, so that the operator can
+ * acknowledge the loss even if the node has no log to upload. */
 int loss_record_if_emptied(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster) {
   bool had_log = false, has_any = false;
   int rc = engine_archive_had_log(e, &had_log);
   if (rc || !had_log) return rc;
-  rc = bucket_list(bucket, archive_name(cluster, "").text, archive_name(cluster, "log").text, see_any, &has_any);
+  rc = bucket_has_any(bucket, archive_name(cluster, "log/").text, &has_any);
   if (rc || has_any) return rc;
   rc = loss_record_write(bucket, cluster, env_wall_ns(engine_env(e)),
                          "all archived log was deleted, so the archive was probably emptied");

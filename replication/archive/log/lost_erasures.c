@@ -224,6 +224,7 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   if (!start) start = by_time;
   if (!start || is_covered(&h->own, r)) return DW_OK;
   const struct epoch_record *since = by_time ? by_time : start + 1;
+  if (since < h->epochs + shared) since = h->epochs + shared;
   const bool by_copy = ran_as_copy(h, since, UINT64_MAX), is_overruled = has_failed_over(h, since);
   if (is_overruled && (r->remote || !by_copy)) return DW_OK;
   if (!by_copy && !epoch_is_in_last_term(h->epochs, h->count, start)) return DW_OK;
@@ -238,12 +239,11 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
     lost->beyond_log++;
     return DW_OK;
   }
-  if (!erasure_set_count(&lost->set) || start->epoch < lost->start.epoch) lost->start = *start;
   lost->by_copy |= by_copy;
   /* Data with a commit from after the erasure may have run beside the history that has the erasure. */
   const bool may_be_concurrent = !ran_as_copy(h, since, r->recorded_ms) || (h->node.has_served && age_ms == UINT64_MAX);
   lost->is_disputed |= !r->remote && (is_overruled || may_be_concurrent || began_on_another_copy(h, theirs));
-  return erasure_set_add(&lost->set, r);
+  return erasure_repair_add(&lost->repair, r, start);
 }
 
 int lost_erasures_at_start(dw_engine *e, const struct buf *missing, struct node_start node,

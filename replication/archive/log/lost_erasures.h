@@ -36,17 +36,16 @@ struct node_start {
   const struct erasure_set *disputed; /* those that wait for the operator's decision, sorted by id */
 };
 
-/* Zero-initialize it, and free set.bytes. */
+/* Zero-initialize it, and free `repair`. */
 struct lost_at_start {
-  struct erasure_set set;
-  struct epoch_record start; /* the earliest one that has lost an erasure of the set */
-  dw_lsn last_lsn;           /* the highest LSN at which one was recorded */
-  size_t beyond_log;         /* counts others, whose start is before the log, so that they cannot be applied */
-  bool by_copy;              /* a copy has lost one. The others belong to linked clusters, which send them again */
-  bool by_successor;         /* one was recorded by a later primary */
-  bool is_disputed;          /* one in `set` may belong to another copy, although this node knows that it is a copy */
+  struct erasure_repair repair;
+  dw_lsn last_lsn;   /* the highest LSN at which one was recorded */
+  size_t beyond_log; /* counts others, whose start is before the log, so that they cannot be applied */
+  bool by_copy;      /* a copy has lost one. The others belong to linked clusters, which send them again */
+  bool by_successor; /* one was recorded by a later primary */
+  bool is_disputed;  /* one in `repair` may belong to another copy, although this node knows that it is a copy */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
-   * started from a copy; or "". It is not in `set`. */
+   * started from a copy; or "". It is not in `repair`. */
   char doubtful[DW_ERASURE_ID_BYTES];
 };
 /* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a

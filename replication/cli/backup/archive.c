@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "engine/lifecycle/identity.h"
-#include "replication/archive/log/loss_record.h"
 #include "replication/archive/backup/remove.h"
 #include "replication/archive/backup/verify.h"
+#include "replication/archive/log/loss_record.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"

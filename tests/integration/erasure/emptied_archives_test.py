@@ -122,6 +122,17 @@ def a_copy_that_has_never_archived_reports_no_loss(node):
     assert not list(pathlib.Path("archive").glob("*.loss"))
 
 
+def a_base_backup_does_not_hide_that_the_log_is_gone(node):
+    """An archive that is being copied back can look like this when the node starts."""
+    erased_since_the_copy(node)
+    cluster = next(pathlib.Path("archive").glob("*/log")).parent
+    for name in ("log", "index", "erasures"):
+        shutil.rmtree(cluster / name, ignore_errors=True)
+    (cluster / "pieces").mkdir(exist_ok=True)
+    (cluster / "pieces" / "chunk").write_text("part of a base backup")
+    says(node.start().ask("GET", "customer"), *UNREAD)
+
+
 def copy_back(node, has_directory):
     """The records of erasures arrive last, and all else at once."""
     erased_since_the_copy(node)
@@ -153,4 +164,4 @@ play(an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_buc
      a_new_follower_does_not_replace_the_archive_that_its_primary_awaits, a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive,
      a_new_cluster_in_an_emptied_bucket_does_not_hide_the_loss, a_snapshot_that_has_refilled_the_archive_waits_once_it_is_declared,
      a_copy_that_has_never_archived_reports_no_loss, a_copy_waits_while_its_archive_is_copied_back,
-     a_copy_waits_while_its_archive_is_copied_to_a_new_directory)
+     a_copy_waits_while_its_archive_is_copied_to_a_new_directory, a_base_backup_does_not_hide_that_the_log_is_gone)

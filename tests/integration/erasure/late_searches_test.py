@@ -7,11 +7,11 @@ import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from markers import archive_flags, await_record, erase, fill
+from markers import archive_flags, await_record, erase, erasures, fill
 from nodes import await_settled, dabbawal
 from processes import await_, eventually
-from rollbacks import (SECRET, archive_away, await_erased, cluster_with_an_erasure, damaged_record, delete_disputed, erased_since_the_copy,
-                       hide_the_copy, is_waiting_for_a_lease, older_follower, overrule, promote, slow_record, start_all)
+from rollbacks import (SECRET, archive_away, await_erased, cluster_with_an_erasure, copy_all, damaged_record, delete_disputed, erased_since_the_copy,
+                       hide_the_copy, is_waiting_for_a_lease, older_follower, overrule, promote, roll_back, slow_record, start_all)
 from scenes import play, says
 
 DAY = 86400
@@ -130,9 +130,7 @@ def a_declaration_finds_the_erasure_that_an_election_has_hidden(processes):
 
 
 def a_declared_start_finds_the_erasure_that_a_promotion_has_hidden(primary, follower):
-    hide_the_copy(older_follower(primary, follower))
-    promote(follower.start())
-    follower.set("customer:new", "stays")
+    promote_without_an_erasure(primary, follower).set("customer:new", "stays")
     dabbawal("declare-copy", follower.stop().dir)
     confirm_the_dispute(follower.start())
 
@@ -160,7 +158,37 @@ def a_declared_start_does_not_apply_the_erasure_of_a_clone_from_before_a_failove
     delete_disputed(erasure, follower.start())
 
 
-play(a_recovered_primary_ignores_its_clone_with_a_fast_clock, a_declaration_disputes_the_erasure_of_a_clone_with_a_fast_clock,
+def promote_without_an_erasure(primary, follower):
+    """The failover loses the erasure of the prefix `customer`."""
+    hide_the_copy(older_follower(primary, follower))
+    promote(follower.start())
+    return follower
+
+
+def each_erasure_keeps_only_the_writes_since_it_was_lost(primary, follower):
+    """The first erasure must keep both new keys, and the second must delete one of them."""
+    promote_without_an_erasure(primary, follower).call("MSET", "customer:new", "stays", "customer:gone", SECRET)
+    shutil.rmtree(f"copy-{follower.name}")
+    copy_all([follower])
+    fill(follower.start())
+    await_record(erase(follower, "customer:gone"))
+    roll_back([follower])
+    confirm_the_dispute(follower.start())
+    assert follower.call("GET", "customer:gone") is None
+    assert len(erasures(follower)) == 2
+
+
+def a_seeded_follower_serves_although_a_failover_has_lost_an_erasure(primary, follower, seeded):
+    promote_without_an_erasure(primary, follower).set("other", "new")
+    dabbawal("declare-copy", shutil.copytree(follower.stop().dir, seeded.dir))
+    follower.start()
+    seeded.start("--primary", follower.listen, *archive_flags(seeded))
+    await_("the key", lambda: seeded.ask("GET", "other") == "new")
+    assert "serves no keys" not in follower.log()
+
+
+play(each_erasure_keeps_only_the_writes_since_it_was_lost, a_seeded_follower_serves_although_a_failover_has_lost_an_erasure,
+     a_recovered_primary_ignores_its_clone_with_a_fast_clock, a_declaration_disputes_the_erasure_of_a_clone_with_a_fast_clock,
      a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock, a_serving_copy_with_a_slow_clock_disputes_its_own_erasure,
      a_declaration_finds_the_erasure_that_an_election_has_hidden, a_declared_start_finds_the_erasure_that_a_promotion_has_hidden,
      a_declaration_finds_the_erasure_of_a_start_before_a_failover, a_declared_start_does_not_apply_the_erasure_of_a_clone_from_before_a_failover)
