@@ -15,8 +15,8 @@
 
 static const struct suspension NOT_SUSPENDED = {0};
 static const struct suspension UNREAD = {
-    "it runs on a copy, and has not read all erasures in its archive. Repair the archive. To serve keys that may have "
-    "been erased instead, run 'dabbawal declare-copy HOST:PORT' on the primary",
+    "it runs on a copy, and has not read all erasures in its archive. Repair the archive as its log says. To serve "
+    "keys that may have been erased instead, run 'dabbawal declare-copy HOST:PORT' on the primary",
     CAUSE_UNREAD_ARCHIVE, true};
 static const struct suspension STILL_LACKING = {
     "it lacked an erasure before its restart, and has not read all erasures in its archive since. Repair the archive. "

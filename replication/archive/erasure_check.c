@@ -13,6 +13,7 @@
 #include "replication/archive/log/archiver_run.h"
 #include "replication/archive/log/loss_record.h"
 #include "wal/base/hash.h"
+#include "wal/base/rfc3339.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
@@ -41,13 +42,15 @@ static size_t lost_count(const struct lost_at_start *lost) {
 
 /* New commits would keep a former primary from simply following its successor. */
 static bool leave_to_successor(dw_engine *e, const struct lost_at_start *lost) {
-  const bool leaves = lost->by_successor && engine_clustered(e);
-  if (leaves)
-    withhold_begin(e, lost->last_lsn,
-                   "it was started from older data, and lacks an erasure that its archive has. Let it follow the newer "
-                   "primary. If that one was rolled back too, stop this node and promote another, or restore the "
-                   "cluster from the archive");
-  return leaves;
+  char why[400];
+  if (!lost->by_successor[0] || !engine_clustered(e)) return false;
+  snprintf(why, sizeof why,
+           "it lacks an erasure that its archive has. Let it follow the newer primary. If that one was rolled back "
+           "too, stop this node and promote another, or restore the cluster from the archive. If a copy of this "
+           "cluster has used the archive, delete the object erasures/%s there instead, and restart this node",
+           lost->by_successor);
+  withhold_begin(e, lost->last_lsn, why);
+  return true;
 }
 
 /* Applying the erasure of a copy that shares the archive would delete live data, so only an operator can decide. */
@@ -119,10 +122,11 @@ static bool ask_operator(struct erasure_check *c, const struct erasure_set *set)
     has_new = true;
     hash128_hex(&r->id, id);
     engine_log(c->engine, DW_LOG_ERROR,
-               "this node lacks an archived erasure that another copy of the cluster may have stored. If a copy for "
-               "tests has stored it, give that copy its own --archive, and delete the object erasures/%s. To apply all "
-               "such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the running primary",
-               id);
+               "this node lacks an archived erasure that another copy of the cluster may have stored. It was requested "
+               "at %s. If a copy for tests has stored it, give that copy its own --archive, and delete the object "
+               "erasures/%s. To apply all such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the "
+               "running primary",
+               rfc3339_format(r->requested_ms * NS_PER_MS).text, id);
   }
   buf_free(&c->asked.bytes);
   erasure_set_sort_by_id(&all);
@@ -328,22 +332,21 @@ static void run(void *arg) {
   struct env *env = engine_env(c->engine);
   uint64_t again_ns;
   do {
-    const bool was_unverified = history_unverified(c->engine), was_copy = may_be_copy(c);
+    const bool was_unverified = history_unverified(c->engine);
     const uint64_t began_ns = env_mono_ns(env);
     pthread_mutex_lock(&c->mu);
     const uint64_t request = c->requested;
     pthread_mutex_unlock(&c->mu);
     if (is_search_due(c, request)) {
       note_if_serving(c);
+      c->watches |= may_be_copy(c) || history_runs_on_copy(c->engine);
       if (search(c) == DW_OK)
         c->searched = request;
       else
         c->names_hash = 0;
     }
-    if (c->searched < request || c->is_incomplete || env_mono_ns(env) - began_ns >= FIRST_ANSWER_NS) {
-      c->watches |= was_copy;
+    if (c->searched < request || c->is_incomplete || env_mono_ns(env) - began_ns >= FIRST_ANSWER_NS)
       c->was_unverified |= was_unverified;
-    }
     set_phase(c, CHECK_ACTING);
     again_ns = act(c, c->searched == request);
     if (c->searched < request) again_ns = RETRY_NS;

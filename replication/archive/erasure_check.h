@@ -32,7 +32,7 @@ struct erasure_check {
   bool checks_opening;    /* it opened as the primary, and has not yet acted on a search */
   bool has_found_erasure; /* the node has suspended its keys for a record in this archive */
   bool was_unverified; /* it was unverified while a search failed or was slow, and no search has been complete since */
-  bool watches;        /* a search on a copy has failed or was slow; the archive may return in parts */
+  bool watches;        /* it has searched on a copy, whose archive may still be arriving */
   uint64_t names_hash; /* of the records' names, when it last watched; 0 after a failure */
   bool has_used_archive;    /* before it was opened */
   bool has_logged_failure;  /* the last attempt to apply erasures has failed */

@@ -143,11 +143,12 @@ static int load_history(dw_engine *e, struct history *h) {
   if (!h->count) return dw_fail(DW_STALE, "this node has no data yet");
   if (h->node.is_copy) assume_promotion(e, h, positions.applied);
   int rc = DW_OK;
-  /* Opening a declared copy as the primary is an operator's decision, which no commit calls into question. */
+  /* An operator who opens a declared copy as the primary vouches for data whose age the log no longer shows. */
   const uint64_t declared_epoch = history_opened_declared(e) ? h->node.opened_epoch : 0;
-  for (size_t i = 0; rc == DW_OK && i < h->count; i++)
-    if (h->epochs[i].gap == DW_GAP_COPY && h->epochs[i].epoch != declared_epoch)
-      rc = erasures_commit_ms(e, h->epochs[i].start.lsn, &h->preceding_ms[i]);
+  for (size_t i = 0; rc == DW_OK && i < h->count; i++) {
+    if (h->epochs[i].gap == DW_GAP_COPY) rc = erasures_commit_ms(e, h->epochs[i].start.lsn, &h->preceding_ms[i]);
+    if (h->epochs[i].epoch == declared_epoch && h->preceding_ms[i] == UINT64_MAX) h->preceding_ms[i] = 0;
+  }
   return rc ? rc : load_own(e, DW_EVENTUAL, &h->own); /* erasure_lost_by excludes what is merely not applied yet */
 }
 
@@ -229,7 +230,7 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   if (is_overruled && (r->remote || !by_copy)) return DW_OK;
   if (!by_copy && !epoch_is_in_last_term(h->epochs, h->count, start)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
-  lost->by_successor |= !is_overruled && epoch_term(epoch) > epoch_term(start->epoch);
+  if (!is_overruled && epoch_term(epoch) > epoch_term(start->epoch)) hash128_hex(&r->id, lost->by_successor);
   if (!r->remote && !by_copy) {
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;

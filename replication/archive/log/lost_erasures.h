@@ -42,11 +42,11 @@ struct lost_at_start {
   dw_lsn last_lsn;   /* the highest LSN at which one was recorded */
   size_t beyond_log; /* counts others, whose start is before the log, so that they cannot be applied */
   bool by_copy;      /* a copy has lost one. The others belong to linked clusters, which send them again */
-  bool by_successor; /* one was recorded by a later primary */
   bool is_disputed;  /* one in `repair` may belong to another copy, although this node knows that it is a copy */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
    * started from a copy; or "". It is not in `repair`. */
   char doubtful[DW_ERASURE_ID_BYTES];
+  char by_successor[DW_ERASURE_ID_BYTES]; /* the id of one that a later primary has recorded, or "" */
 };
 /* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a
  * start. A later start of a copy shows that the failover may have hidden a rollback, so such erasures are disputed.

@@ -153,7 +153,9 @@ static int declare_node(struct cli_call *c) {
   const int code = cli_result(c, cli_request(c->address, COMMAND_MS, "DW.DECLARECOPY", NULL));
   if (code) return code;
   if (is_suspended(c->address))
-    fprintf(stderr, "%s serves no keys for now; its log says why\n", c->word[0]);
+    fprintf(stderr, "%s serves no keys for now; %s\n", c->word[0],
+            was_suspended ? "it is applying the erasures that this has confirmed, if any. See its log"
+                          : "its log says why");
   else if (was_suspended)
     fprintf(stderr, "%s serves its keys again. Until it has read its archive, they may include erased ones\n",
             c->word[0]);

@@ -76,10 +76,10 @@ def a_new_follower_does_not_replace_the_archive_that_its_primary_awaits(primary,
 
 @clock.controlled()
 def a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive(node):
+    """No search fails, and the second start is an ordinary one."""
     record = await_record(erased_since_the_copy(node))
     aside = record.rename("record")
-    with archive_away():
-        says(node.start().ask("GET", "customer"), *UNREAD)
+    node.start().restart()
     await_("the key", lambda: node.ask("GET", "customer") == SECRET)
     aside.rename(record)
     await_("the erasure", lambda: clock.skip(10) or node.ask("GET", "customer") is None)

@@ -14,7 +14,7 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from disks import can_mount, small_disk, use_own_mounts
 from disks import fill as fill_disk
 from markers import archive_flags, await_complete, await_record, erase, erasures, fill, token
-from nodes import Refused, await_settled, dabbawal, faked_clock, patiently, tool
+from nodes import Refused, await_settled, dabbawal, faked_clock, patiently, peers, tool
 from processes import await_, eventually
 from rollbacks import (HELD, MARKERS, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, copy_all, delete_disputed, older_follower, overrule, promote, recover_twice, roll_back, start_all)
 from scenes import play, says
@@ -256,6 +256,31 @@ def a_moved_primary_disputes_the_erasure_of_a_clone(primary, clone):
     delete_disputed(erasure, primary.start())
 
 
+def a_declared_primary_disputes_an_erasure_that_is_older_than_its_data(primary, clone):
+    erasure = erase_in_clone(primary, clone, is_detected=False)
+    primary.set("after the erasure", 1)
+    dabbawal("declare-copy", primary.stop().dir)
+    says(primary.start().ask("GET", "customer") or "", *SUSPENDED)
+    primary.await_log(f"erasures/{erasure}", "was requested at 20")
+    delete_disputed(erasure, primary)
+
+
+def a_primary_names_the_erasure_of_a_promoted_clone(primary, follower, clone):
+    """The clone looks like a later primary."""
+    flags = *archive_flags(primary), *peers(primary, follower)
+    follower.start("--primary", primary.start(*flags).listen, *flags).await_lsn("applied_lsn", primary.set("customer", SECRET))
+    shutil.copytree(follower.stop().dir, clone.dir)
+    primary.stop()
+    promote(clone.start("--primary", primary.listen, *archive_flags(primary)))
+    fill(clone)
+    record = await_record(erase(clone, "customer"))
+    clone.kill()
+    primary.start().await_log("Let it follow the newer primary", f"erasures/{record.name}")
+    record.unlink()
+    primary.restart()
+    await_("the key", lambda: primary.ask("GET", "customer") == SECRET)
+
+
 def an_operator_applies_the_erasure_of_an_earlier_recovery(primary, follower):
     recover_twice(primary)
     follower.start("--primary", primary.listen, *archive_flags(primary)).await_finding("keys-suspended")
@@ -357,7 +382,8 @@ def an_elected_copy_of_a_shard_can_be_confirmed(processes):
 
 
 use_own_mounts()
-play(a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_erased_keys, a_failover_does_not_hide_the_gap_of_a_copy,
+play(a_declared_primary_disputes_an_erasure_that_is_older_than_its_data, a_primary_names_the_erasure_of_a_promoted_clone,
+     a_promoted_copy_never_serves_erased_keys, an_elected_copy_never_serves_erased_keys, a_failover_does_not_hide_the_gap_of_a_copy,
      a_vote_of_a_copy_makes_the_candidate_search_first, suspended_keys_cannot_be_read_or_changed,
      a_late_erasure_loses_no_acknowledged_write, the_erasure_of_a_known_clone_is_disputed, an_erasure_that_is_older_than_the_data_is_disputed,
      an_erasure_is_disputed_if_the_age_of_the_data_is_unknown, a_moved_primary_disputes_the_erasure_of_a_clone,
