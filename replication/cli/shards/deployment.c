@@ -112,7 +112,7 @@ static int read_any_map(const char *node, struct shard_map **out) {
 
 /* While it runs, the deployment's `count` includes the removed shards. */
 struct look {
-  struct deployment *found;
+  struct deployment *found, *before; /* the second may be NULL */
   struct hash128 id;
   bool must_ask[MAX_SHARDS];
 };
@@ -181,7 +181,11 @@ static void ask_others(struct look *l) {
       continue;
     }
     l->must_ask[i] = false;
-    ask_shard(l, s, s->entry.addresses, &s->entry.history);
+    const struct deployed_shard *old = l->before ? deployment_find(l->before, s->entry.name) : NULL;
+    if (old && old->is_skipped)
+      s->error = old->error;
+    else
+      ask_shard(l, s, s->entry.addresses, &s->entry.history);
     i = 0;
     asked++;
   }
@@ -210,8 +214,8 @@ static void find_servers(struct deployment *d) {
   }
 }
 
-int deployment_look_from(const char *const *nodes, size_t count, struct deployment **out) {
-  struct look l = {.found = calloc(1, sizeof *l.found)};
+static int look(const char *const *nodes, size_t count, struct deployment *before, struct deployment **out) {
+  struct look l = {.found = calloc(1, sizeof *l.found), .before = before};
   struct deployment *d = l.found;
   char first_name[SHARD_NAME_BYTES] = "";
   int rc = DW_OK;
@@ -237,8 +241,16 @@ int deployment_look_from(const char *const *nodes, size_t count, struct deployme
   return DW_OK;
 }
 
+int deployment_look_from(const char *const *nodes, size_t count, struct deployment **out) {
+  return look(nodes, count, NULL, out);
+}
+
 int deployment_look(const char *node, struct deployment **out) {
-  return deployment_look_from(&node, 1, out);
+  return look(&node, 1, NULL, out);
+}
+
+int deployment_look_again(const char *node, struct deployment *before, struct deployment **out) {
+  return look(&node, 1, before, out);
 }
 
 void deployment_free(struct deployment *d) {

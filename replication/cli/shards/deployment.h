@@ -17,6 +17,7 @@ struct deployed_shard {
   struct dw_message error;     /* why it is unreachable */
   bool is_named;               /* the caller has named one of its nodes */
   bool is_confirmed;           /* it is reachable and confirmed, and no map knows a newer incarnation */
+  bool is_skipped;             /* the caller may set it on an unreachable shard, for deployment_look_again */
 };
 
 struct deployment {
@@ -36,6 +37,8 @@ int deployment_look(const char *node, struct deployment **out);
 /* Likewise for nodes of several shards, which must belong to one deployment. Each named cluster stands for the shard
  * whose name it has, even if it is a restored copy at other addresses. */
 int deployment_look_from(const char *const *nodes, size_t count, struct deployment **out);
+/* Like deployment_look, but a shard that is skipped in `before` stays unreachable unless `node` belongs to it. */
+int deployment_look_again(const char *node, struct deployment *before, struct deployment **out);
 void deployment_free(struct deployment *); /* accepts NULL */
 
 struct deployed_shard *deployment_find(struct deployment *, const char *name); /* also a removed one; NULL: none */

@@ -90,8 +90,7 @@ static int send_slots(const struct cli_call *c, const struct deployed_shard *to,
   char *list = slots_format(slots);
   const int rc = list ? shard_send(to->primary, WORDS(step, list, rate ? "RATE" : NULL, rate), NULL, 0) : DW_NO_MEMORY;
   free(list);
-  if (rc == DW_OK) return EXIT_OK;
-  return cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s; run this command again", to->entry.name, dw_last_error());
+  return rc ? shard_fail_request(c, to) : EXIT_OK;
 }
 
 static int cancel_slots(const struct cli_call *c, const struct deployed_shard *s, const struct slot_set *slots) {
@@ -185,10 +184,19 @@ static int check_target(struct moves *m, size_t shard, bool reports, bool *is_do
   return EXIT_OK;
 }
 
+/* A look waits seconds for each frozen node, and only the targets show the progress. */
+static void skip_unreachable_others(const struct moves *m) {
+  for (size_t i = 0; i < m->shards; i++) {
+    struct deployed_shard *s = deployment_find(*m->deployment, m->names[i]);
+    if (s) s->is_skipped = !s->map && !memchr(m->goal, (int)i, sizeof m->goal);
+  }
+}
+
 static int wait_for_goal(struct moves *m) {
   int code = EXIT_OK;
   puts("The shards carry out the moves themselves, so you can interrupt this command and run it again.");
   for (bool is_done = false, reports = false; code == EXIT_OK && !is_done;) {
+    skip_unreachable_others(m);
     code = wait_a_moment(m, &reports);
     is_done = true;
     for (size_t i = 0; code == EXIT_OK && i < m->shards; i++) code = check_target(m, i, reports, &is_done);
@@ -200,6 +208,7 @@ static int carry_out(struct moves *m) {
   const struct deployment *d = *m->deployment;
   const unsigned total = print_moves(m);
   int code = EXIT_OK;
+  if (deployment_check_reachable(d)) cli_wrong(m->call->name, "warning: %s", dw_last_error());
   for (size_t i = 0; code == EXIT_OK && i < d->count; i++) code = cancel_other_goals(m, i);
   for (size_t i = 0; code == EXIT_OK && i < d->count; i++) code = plan_goal(m, i);
   if (code == EXIT_OK && !total) puts("No slot needs to move.");

@@ -132,16 +132,20 @@ static struct slots_text describe_field(const cJSON *o, const char *name) {
   return slots_describe(&slots);
 }
 
-static void print_shard(const cJSON *all, const cJSON *s) {
+static void print_shard(struct deployment *d, const cJSON *all, const cJSON *s) {
   const cJSON *other;
-  printf("%s: %s, %s\n", field_text(s, "name"), field_text(s, "state"), describe_field(s, "slots").text);
+  const struct deployed_shard *shard = deployment_find(d, field_text(s, "name"));
+  printf("%s: %s, %s\n", field_text(s, "name"), field_text(s, "state"),
+         shard->map || shard_last_owner(d, 0) ? describe_field(s, "slots").text : "slots unknown");
   printf("  primary %s; nodes %s\n", json_get_text(s, "primary", "unknown"), json_get_text(s, "addresses", ""));
   if (*field_text(s, "ordinary_node"))
     printf("  %s answers as an ordinary cluster, which accepts the keys of all shards\n"
            "  if it was restored to a time before dabbawal shard init, stop it, and restore a later time\n"
            "  without such a backup, see dabbawal shard remove --force in docs/guides/shard-recovery.md\n",
            field_text(s, "ordinary_node"));
-  else if (field_is(s, "state", "unreachable"))
+  else if (!shard->map && (shard->is_named || shard->error.rc == DW_READ_ONLY)) /* one of its nodes has answered */
+    printf("  %s\n  its primary does not answer; run dabbawal doctor on one of its nodes\n", field_text(s, "error"));
+  else if (!shard->map)
     printf("  %s\n  if it runs at other addresses, name one of them to dabbawal shard confirm\n",
            field_text(s, "error"));
   if (field_is(s, "state", "unconfirmed"))
@@ -161,6 +165,8 @@ static void print_shard(const cJSON *all, const cJSON *s) {
            field_number(s, "excess_slots"), field_text(s, "primary"));
   if (*field_text(s, "planned_slots"))
     printf("  receiving %s: %s\n", describe_field(s, "planned_slots").text, shard_describe_move(s).text);
+  if (field_is(field_object(s, "move"), "stage", "hand-over") && *field_text(field_object(s, "move"), "error"))
+    puts("  the slots wait until both shards can commit the hand-over; start or remove their nodes that are down");
   if (*field_text(s, "planned_slots") && field_number(s, "rate") > 0)
     printf("  copying at most %s/s\n", words_bytes(field_number(s, "rate")).text);
   if (*field_text(s, "retained_slots"))
@@ -174,11 +180,11 @@ static void print_shard(const cJSON *all, const cJSON *s) {
   }
 }
 
-static void print_all(const struct cli_call *c, const struct deployment *d, const cJSON *all) {
+static void print_all(const struct cli_call *c, struct deployment *d, const cJSON *all) {
   const cJSON *one, *differences = field_list(all, "differences");
   if (d->named >= d->count) printf("%s belongs to the removed shard %s.\n", c->word[0], d->shards[d->named].entry.name);
   if (d->shards[d->named].is_confirmed && deployment_check_named(d)) printf("CRITICAL: %s.\n", dw_last_error());
-  cJSON_ArrayForEach(one, field_list(all, "shards")) print_shard(all, one);
+  cJSON_ArrayForEach(one, field_list(all, "shards")) print_shard(d, all, one);
   if (*field_text(all, "slots_without_owner"))
     printf("\nNo shard serves %s; see dabbawal shard claim --help\n", describe_field(all, "slots_without_owner").text);
   if (differences->child) puts("\nDifferences between the shards:");

@@ -429,8 +429,7 @@ int shard_drop(struct cli_call *c, struct deployment *d, const struct deployed_s
     printf("Remove shard %s, which has no slots.\n", lost->entry.name);
   int code = EXIT_OK;
   for (const struct deployed_shard *s = d->shards; !shard_flag.dry_run && s < d->shards + d->count; s++)
-    if (s->map && (send_removed_entry(s, lost) || cancel_moves_of(s, &slots)))
-      code = cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s; run this command again", s->entry.name, dw_last_error());
+    if (s->map && (send_removed_entry(s, lost) || cancel_moves_of(s, &slots))) code = shard_fail_request(c, s);
   if (code == EXIT_OK)
     puts("If it had an archive of its own, run dabbawal backup URL --from NODE for that archive after each erasure.");
   if (code == EXIT_OK && !shard_flag.dry_run && slot_set_count(&slots))

@@ -72,6 +72,11 @@ int shard_send_with_maps(const struct deployment *d, const struct deployed_shard
   return shard_send(to->primary, words, maps, count);
 }
 
+int shard_fail_request(const struct cli_call *c, const struct deployed_shard *s) {
+  return cli_fail(c->name, EXIT_RUNTIME, "shard %s: %s%s", s->entry.name, dw_last_error(),
+                  dw_error_reason() == REASON_PERMISSION_DENIED ? "" : "; run this command again");
+}
+
 int shard_read_map_again(const struct cli_call *c, struct deployed_shard *s) {
   struct shard_map *map;
   if (cluster_read_map(s->primary, &map)) return cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
@@ -109,8 +114,8 @@ int shard_read_addresses(const char *primary, char addresses[DW_LINK_REMOTES_BYT
 
 int shard_look_again(const struct cli_call *c, struct deployment **d) {
   struct deployment *next;
-  int rc = deployment_look(c->word[0], &next);
-  for (size_t i = 0; rc && i < (*d)->count; i++) rc = deployment_look((*d)->shards[i].entry.addresses, &next);
+  int rc = deployment_look_again(c->word[0], *d, &next);
+  for (size_t i = 0; rc && i < (*d)->count; i++) rc = deployment_look_again((*d)->shards[i].entry.addresses, *d, &next);
   if (rc) return rc;
   if (!next) return dw_fail(DW_INVALID, "the cluster is no longer a shard");
   deployment_free(*d);

@@ -33,6 +33,8 @@ int shard_send(const char *address, const char *const *words, const struct shard
 int shard_join(const char *address, const char *const *words, const struct shard_map *);
 /* Likewise, with the maps of all other reachable shards. */
 int shard_send_with_maps(const struct deployment *, const struct deployed_shard *to, const char *const *words);
+/* Prints the error of a request that the shard has not carried out, and whether to repeat the command. */
+int shard_fail_request(const struct cli_call *, const struct deployed_shard *);
 int shard_read_map_again(const struct cli_call *, struct deployed_shard *); /* of a reachable shard */
 /* Reads the shard's map again, and makes all other reachable shards store its entry and its slots. */
 int shard_tell_others(const struct cli_call *, struct deployment *, struct deployed_shard *);

@@ -2,10 +2,12 @@
 # test: asan seconds=50
 
 import concurrent.futures
+import contextlib
 import json
 import pathlib
 import shutil
 import socket
+import socketserver
 import sys
 import threading
 
@@ -123,6 +125,9 @@ def logins_and_settings_reach_all_shards(processes):
     said = dabbawal("user", "add", a.addresses, "bob", "read", "--all-shards", "--new-password-file", "/dev/stdin", stdin="only once", **root)
     assert said == "a: OK\nb: OK\n"
     assert a.call("AUTH", "bob", "only once") == b.call("AUTH", "bob", "only once") == "OK"
+    dabbawal("user", "grant", a.addresses, "bob", "monitor", "--all-shards", **root)
+    said = shard("move", a, "b", "0-9", code=1, env={"DABBAWAL_USER": "bob", "DABBAWAL_PASSWORD": "only once"})
+    assert "NOPERM" in said and "again" not in said, said
     if has_lua():
         library = pathlib.Path("shop.lua")
         library.write_text("#!lua name=shop\nredis.register_function('one', function() return 1 end)")
@@ -353,6 +358,36 @@ def a_change_names_the_remedy_for_a_missing_voter(processes):
     says(shard("move", a, "b", "0-99", code=1), "start or remove them", "run this command again")
 
 
+def a_move_asks_an_unreachable_third_shard_only_once(processes):
+    """Each question to a frozen node takes seconds."""
+    a, _, c = Shards(processes).start("a", "b", "c")
+    port, questions = c.primary.resp, []
+    c.primary.kill()
+
+    class Question(socketserver.BaseRequestHandler):
+        def handle(self):
+            with contextlib.suppress(OSError):
+                questions.append(self.request.recv(1000))
+
+    socketserver.ThreadingTCPServer.allow_reuse_address = True
+    with socketserver.ThreadingTCPServer((HOST, port), Question) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        said = shard("move", a, "b", "0-99")
+        server.shutdown()
+    assert sum(b"INFO" in question for question in questions) == 1, questions
+    says(said, "Moved 100 slots", "cannot reach shard c")
+
+
+def the_status_says_when_it_knows_no_slots(processes):
+    (a,) = Shards(processes).start("a", nodes=2)
+    follower = a.followers[0]
+    follower.await_lsn("applied_lsn", a.primary.status()["commit_lsn"])
+    a.primary.kill()
+    said = shard("status", follower.address)
+    says(said, "a: unreachable, slots unknown", "dabbawal doctor")
+    assert "shard confirm" not in said
+
+
 def a_forced_promotion_needs_a_confirmation(processes):
     shards = Shards(processes)
     (a,) = shards.start("a", nodes=3)
@@ -460,4 +495,5 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      a_change_names_the_remedy_for_a_missing_voter, a_shard_with_a_running_node_is_not_removed_by_force,
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
      a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
-     a_host_that_drops_connections_needs_force, the_first_user_comes_with_advice_for_the_shards)
+     a_host_that_drops_connections_needs_force, the_first_user_comes_with_advice_for_the_shards,
+     a_move_asks_an_unreachable_third_shard_only_once, the_status_says_when_it_knows_no_slots)
