@@ -204,7 +204,7 @@ static const struct epoch_record *first_kept_start(const struct history *h, cons
   return start;
 }
 
-/* A record that has seemed to be from the future stays in dispute when this node's clock reaches its time. */
+/* A disputed record must not turn into one from after the start when this node's clock reaches its time. */
 static uint64_t age_ms_of(dw_engine *e, const struct node_start *node, const struct erasure *r) {
   return node->has_served && erasure_set_find(node->disputed, &r->id) ? UINT64_MAX : erasure_age_ms(e, r->recorded_ms);
 }
@@ -241,8 +241,10 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
     return DW_OK;
   }
   lost->by_copy |= by_copy;
-  /* Data with a commit from after the erasure may have run beside the history that has the erasure. */
-  const bool may_be_concurrent = !ran_as_copy(h, since, r->recorded_ms) || (h->node.has_served && age_ms == UINT64_MAX);
+  /* Data with a commit from after the erasure may have run beside the history that has the erasure. So may a node that
+   * has served since a start that is dated before the erasure. */
+  const bool may_be_concurrent =
+      !ran_as_copy(h, since, r->recorded_ms) || (h->node.has_served && since->wall_ns / NS_PER_MS < r->recorded_ms);
   lost->is_disputed |= !r->remote && (is_overruled || may_be_concurrent || began_on_another_copy(h, theirs));
   return erasure_repair_add(&lost->repair, r, start);
 }

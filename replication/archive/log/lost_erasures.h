@@ -30,8 +30,8 @@ struct node_start {
   uint64_t opened_epoch; /* the one in which it was opened as the primary, or 0 */
   uint64_t first_epoch;  /* the first one in which it has been the primary since it was opened, or 0 */
   bool is_copy;          /* judge this follower as if its applied data were now promoted with a copy's gap */
-  /* It has served its keys before a search. A record from the future may then be a new one of a copy with a fast
-   * clock, and need not mean that this node's clock is slow. */
+  /* It has served its keys before a search. A record that is dated after its start may then be a new one of another
+   * copy, and need not mean that this node's clock was slow. */
   bool has_served;
   const struct erasure_set *disputed; /* those that wait for the operator's decision, sorted by id */
 };

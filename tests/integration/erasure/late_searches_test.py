@@ -34,7 +34,8 @@ def erase_in(clone, clock_error):
 
 
 def await_dispute(node):
-    says(eventually("the search", lambda: clock.skip(10) or node.ask("GET", "customer"), lambda reply: reply != SECRET) or "", DISPUTED)
+    reply = eventually("the search", lambda: clock.skip(10) or node.ask("GET", "customer"), lambda reply: reply != SECRET)
+    says(reply or "the key is deleted", DISPUTED)
 
 
 def await_search(node, erasure):
@@ -92,6 +93,21 @@ def a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock(node
     node.thaw()
     await_dispute(node)
     damaged.unlink()
+    delete_disputed(erasure, node)
+
+
+@clock.controlled()
+def a_serving_copy_whose_clock_jumps_disputes_the_erasure_of_an_older_clone(node, clone):
+    """The erasure then seems to be older than the node's start."""
+    clone_of(stop_with_a_key(node), clone)
+    dabbawal("declare-copy", node.dir)
+    node.start()
+    await_("the key", lambda: node.ask("GET", "customer") == SECRET)
+    node.freeze()
+    erasure = erase_in(clone, 0)
+    clock.advance(DAY)
+    node.thaw()
+    await_dispute(node)
     delete_disputed(erasure, node)
 
 
@@ -187,7 +203,8 @@ def a_seeded_follower_serves_although_a_failover_has_lost_an_erasure(primary, fo
     assert "serves no keys" not in follower.log()
 
 
-play(each_erasure_keeps_only_the_writes_since_it_was_lost, a_seeded_follower_serves_although_a_failover_has_lost_an_erasure,
+play(a_serving_copy_whose_clock_jumps_disputes_the_erasure_of_an_older_clone,
+     each_erasure_keeps_only_the_writes_since_it_was_lost, a_seeded_follower_serves_although_a_failover_has_lost_an_erasure,
      a_recovered_primary_ignores_its_clone_with_a_fast_clock, a_declaration_disputes_the_erasure_of_a_clone_with_a_fast_clock,
      a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock, a_serving_copy_with_a_slow_clock_disputes_its_own_erasure,
      a_declaration_finds_the_erasure_that_an_election_has_hidden, a_declared_start_finds_the_erasure_that_a_promotion_has_hidden,
