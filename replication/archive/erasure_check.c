@@ -88,6 +88,13 @@ static void suspend_for_erasure(struct erasure_check *c, const char *why, bool r
   withhold_suspend(c->engine, why);
 }
 
+/* A further attempt would only suspend the keys again. Those that were applied are no longer missing. */
+static void give_up(struct erasure_check *c, struct lost_at_start *lost, size_t applied) {
+  lost->beyond_log += lost_count(lost) - applied;
+  (void)buf_append(&c->given_up.bytes, lost->repair.set.bytes.data, lost->repair.set.bytes.len);
+  erasure_set_sort_by_id(&c->given_up);
+}
+
 /* Returns false if it must be tried again. */
 static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
   dw_engine *e = c->engine;
@@ -96,7 +103,7 @@ static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
   suspend_for_erasure(c, APPLYING, !c->has_logged_failure); /* the commit may need a new follower */
   const int rc = erasures_apply_lost(e, &lost->repair, &applied, &kept);
   const struct dw_message why = dw_error_keep();
-  if (rc == DW_OK) lost->beyond_log += lost_count(lost) - applied; /* no further attempt would change that */
+  if (rc == DW_OK && applied < lost_count(lost)) give_up(c, lost, applied);
   if (rc == DW_OK && applied) {
     engine_log(e, DW_LOG_WARN,
                "this node was started from older data, so it has applied %zu erasures from its archive again. %" PRIu64
@@ -243,6 +250,11 @@ static bool may_be_copy(struct erasure_check *c) {
   return c->is_candidate || history_unverified(e) || withhold_is_inherited(e) || withhold_is_unchecked(e);
 }
 
+/* An archive that has lost objects may have lost erasures, which matters only after a rollback. */
+static bool minds_loss(struct erasure_check *c) {
+  return c->is_incomplete || may_be_copy(c);
+}
+
 /* Only the operator knows when a directory that is being copied back is complete. */
 static int record_if_replaced(struct erasure_check *c, const struct hash128 *cluster) {
   const int rc = c->bucket->has_new_marker && c->has_used_archive
@@ -253,17 +265,13 @@ static int record_if_replaced(struct erasure_check *c, const struct hash128 *clu
   return rc;
 }
 
-/* An archive that has lost objects may have lost erasures, which matters only after a rollback. The loss records are
- * read last, because a node writes one before it puts the marker or its log back. That node may belong to another
- * cluster. */
+/* The loss records are read last, because a node writes one before it puts the marker or its log back. That node may
+ * belong to another cluster. */
 static int find_loss(struct erasure_check *c, const struct hash128 *cluster, struct dw_message *why) {
   dw_engine *e = c->engine;
   struct loss_name record = {0};
   bool lacks_marker = false;
-  if (!c->is_incomplete && !may_be_copy(c)) {
-    c->bucket->has_new_marker = false;
-    return DW_OK;
-  }
+  if (!minds_loss(c)) return DW_OK;
   int rc = loss_marker_missing(c->bucket, &lacks_marker);
   if (rc == DW_OK && lacks_marker && is_new_archive(e)) return archiver_initialize(e, c->bucket);
   if (rc == DW_OK) rc = record_if_replaced(c, cluster);
@@ -277,10 +285,20 @@ static int find_loss(struct erasure_check *c, const struct hash128 *cluster, str
   return rc;
 }
 
+static int hash_record_names(struct erasure_check *c, uint64_t *hash) {
+  const struct hash128 cluster = engine_cluster_id(c->engine);
+  struct buf names = {0};
+  const int rc = archive_erasures_list(c->bucket, &cluster, &names);
+  *hash = names.len ? hash64(names.data, names.len) : 0;
+  buf_free(&names);
+  return rc;
+}
+
 /* A failure keeps what the last search has found. */
 static int search(struct erasure_check *c) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
   const uint64_t declared_epoch = history_declared_epoch(c->engine);
+  uint64_t names_hash = 0;
   struct buf found = {0};
   struct dw_message loss = {0}, unreadable = {0};
   set_phase(c, CHECK_ASKING);
@@ -290,6 +308,7 @@ static int search(struct erasure_check *c) {
   if (rc && rc != DW_NOT_FOUND) return rc;
   set_phase(c, CHECK_READING);
   rc = find_loss(c, &cluster, &loss);
+  if (rc == DW_OK && c->watches) rc = hash_record_names(c, &names_hash);
   if (rc == DW_OK) rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found, &unreadable);
   buf_free(rc ? &found : &c->missing);
   if (rc) return rc;
@@ -299,24 +318,16 @@ static int search(struct erasure_check *c) {
   if (loss.text[0] && !c->is_incomplete) engine_log(c->engine, DW_LOG_WARN, "%s", loss.text);
   c->is_incomplete = unreadable.text[0] || loss.text[0];
   c->missing = found;
+  c->names_hash = names_hash;
   c->declared_epoch = declared_epoch;
   return DW_OK;
 }
 
-static bool have_records_changed(struct erasure_check *c) {
-  const struct hash128 cluster = engine_cluster_id(c->engine);
-  const uint64_t before = c->names_hash;
-  struct buf names = {0};
-  if (archive_erasures_list(c->bucket, &cluster, &names) == DW_OK)
-    c->names_hash = names.len ? hash64(names.data, names.len) : 0;
-  buf_free(&names);
-  return c->names_hash != before;
-}
-
 /* The operator may delete a disputed record, repair a damaged one, acknowledge a loss, or bring records back. */
 static bool is_search_due(struct erasure_check *c, uint64_t request) {
-  return c->searched < request || erasure_set_count(&c->asked) || c->is_incomplete ||
-         (c->watches && have_records_changed(c));
+  uint64_t names_hash;
+  if (c->searched < request || erasure_set_count(&c->asked) || c->is_incomplete) return true;
+  return c->watches && hash_record_names(c, &names_hash) == DW_OK && names_hash != c->names_hash;
 }
 
 /* Returns false if the thread must end. */
@@ -340,11 +351,9 @@ static void run(void *arg) {
     if (is_search_due(c, request)) {
       note_if_serving(c);
       c->watches |= may_be_copy(c) || history_runs_on_copy(c->engine);
-      if (search(c) == DW_OK)
-        c->searched = request;
-      else
-        c->names_hash = 0;
+      if (search(c) == DW_OK) c->searched = request;
     }
+    if (!minds_loss(c)) c->bucket->has_new_marker = false; /* it must not count against a later declaration */
     if (c->searched < request || c->is_incomplete || env_mono_ns(env) - began_ns >= FIRST_ANSWER_NS)
       c->was_unverified |= was_unverified;
     set_phase(c, CHECK_ACTING);
@@ -397,7 +406,8 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
 }
 
 void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bucket) {
-  *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true, .start.disputed = &c->asked};
+  *c = (struct erasure_check){
+      .engine = e, .bucket = bucket, .is_opening = true, .start = {.disputed = &c->asked, .given_up = &c->given_up}};
   c->has_used_archive = bucket && !is_new_archive(e);
   const uint64_t opened_epoch = erasures_opened_epoch(e); /* an election may have ended since then */
   if (engine_is_primary(e) && epoch_term(opened_epoch) == epoch_term(current_epoch(e)))
@@ -468,6 +478,7 @@ void erasure_check_free(struct erasure_check *c) {
   bucket_close(c->bucket);
   buf_free(&c->missing);
   buf_free(&c->asked.bytes);
+  buf_free(&c->given_up.bytes);
   pthread_cond_destroy(&c->changed);
   pthread_mutex_destroy(&c->mu);
 }

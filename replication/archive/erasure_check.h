@@ -33,13 +33,14 @@ struct erasure_check {
   bool has_found_erasure; /* the node has suspended its keys for a record in this archive */
   bool was_unverified; /* it was unverified while a search failed or was slow, and no search has been complete since */
   bool watches;        /* it has searched on a copy, whose archive may still be arriving */
-  uint64_t names_hash; /* of the records' names, when it last watched; 0 after a failure */
-  bool has_used_archive;    /* before it was opened */
-  bool has_logged_failure;  /* the last attempt to apply erasures has failed */
-  dw_lsn resume_lsn;        /* the suspension ends when this is applied; 0 if that is not known yet */
-  struct erasure_set asked; /* those that the log has named to the operator, while a dispute is open; sorted by id */
-  uint64_t asked_epoch;     /* the node's epoch when it last named one */
-  uint64_t declared_epoch;  /* history_declared_epoch before the last search that has succeeded */
+  uint64_t names_hash; /* of the records' names, at the last search that has succeeded */
+  bool has_used_archive;       /* before it was opened */
+  bool has_logged_failure;     /* the last attempt to apply erasures has failed */
+  dw_lsn resume_lsn;           /* the suspension ends when this is applied; 0 if that is not known yet */
+  struct erasure_set asked;    /* those that the log has named to the operator, while a dispute is open; sorted by id */
+  struct erasure_set given_up; /* as in struct node_start */
+  uint64_t asked_epoch;        /* the node's epoch when it last named one */
+  uint64_t declared_epoch;     /* history_declared_epoch before the last search that has succeeded */
 
   pthread_mutex_t mu; /* guards the rest */
   pthread_cond_t changed;

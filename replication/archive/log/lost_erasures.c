@@ -236,7 +236,7 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
     return DW_OK;
   }
   start = shared ? h->epochs + shared : first_kept_start(h, start, seen);
-  if (start->start.lsn < h->oldest_lsn) { /* it must not keep the others from being applied */
+  if (start->start.lsn < h->oldest_lsn || erasure_set_find(h->node.given_up, &r->id)) {
     lost->beyond_log++;
     return DW_OK;
   }

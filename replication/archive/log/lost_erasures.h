@@ -34,6 +34,7 @@ struct node_start {
    * copy, and need not mean that this node's clock was slow. */
   bool has_served;
   const struct erasure_set *disputed; /* those that wait for the operator's decision, sorted by id */
+  const struct erasure_set *given_up; /* those whose later writes the log could not show, sorted by id */
 };
 
 /* Zero-initialize it, and free `repair`. */

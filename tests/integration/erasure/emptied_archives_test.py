@@ -160,7 +160,25 @@ def a_copy_waits_while_its_archive_is_copied_to_a_new_directory(node):
     copy_back(node, has_directory=False)
 
 
-play(an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_bucket_does_not_hide_the_loss,
+@clock.controlled()
+def an_archive_that_is_copied_back_after_the_recovery_causes_no_loss(node):
+    erased_since_the_copy(node)
+    await_erased(node.start())
+    node.await_archived()
+    backup = pathlib.Path("archive").rename("backup")
+    pathlib.Path("archive").mkdir()
+    await_("the outage", lambda: clock.skip(10) or "archive-maintenance" in node.problems())
+    node.freeze()
+    shutil.copytree(backup, "archive", dirs_exist_ok=True)
+    node.thaw()
+    await_("its end", lambda: clock.skip(10) or "archive-maintenance" not in node.problems())
+    dabbawal("declare-copy", node.address)
+    await_("the search", lambda: node.ask("GET", "other") == "stays" or "the archive has lost objects" in node.log())
+    assert not list(pathlib.Path("archive").glob("*.loss"))
+
+
+play(an_archive_that_is_copied_back_after_the_recovery_causes_no_loss,
+     an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_bucket_does_not_hide_the_loss,
      a_new_follower_does_not_replace_the_archive_that_its_primary_awaits, a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive,
      a_new_cluster_in_an_emptied_bucket_does_not_hide_the_loss, a_snapshot_that_has_refilled_the_archive_waits_once_it_is_declared,
      a_copy_that_has_never_archived_reports_no_loss, a_copy_waits_while_its_archive_is_copied_back,
