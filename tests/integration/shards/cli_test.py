@@ -358,6 +358,17 @@ def a_change_names_the_remedy_for_a_missing_voter(processes):
     says(shard("move", a, "b", "0-99", code=1), "start or remove them", "run this command again")
 
 
+def the_status_names_the_remedy_for_a_hand_over_that_waits(processes):
+    shards = Shards(processes)
+    (a,) = shards.start("a")
+    b = shards.add("b", "--mode", "async", nodes=2)
+    shard("move", a, "b", "0-99")
+    shards.await_cleanup()
+    b.followers[0].kill()
+    shard("move", a, "a", "0-99", "--no-wait")
+    eventually("the advice", lambda: shard("status", a), lambda said: "start or remove their nodes that are down" in said)
+
+
 def a_move_asks_an_unreachable_third_shard_only_once(processes):
     """Each question to a frozen node takes seconds."""
     a, _, c = Shards(processes).start("a", "b", "c")
@@ -496,4 +507,4 @@ play(init_reports_and_refuses, shards_grow_and_shrink, logins_and_settings_reach
      the_only_shard_that_is_left_is_restored, commands_for_a_copy_leave_the_original_alone, a_running_follower_prevents_a_confirmation,
      a_frozen_node_counts_as_running, a_shard_is_restored_to_a_time_before_the_others,
      a_host_that_drops_connections_needs_force, the_first_user_comes_with_advice_for_the_shards,
-     a_move_asks_an_unreachable_third_shard_only_once, the_status_says_when_it_knows_no_slots)
+     a_move_asks_an_unreachable_third_shard_only_once, the_status_says_when_it_knows_no_slots, the_status_names_the_remedy_for_a_hand_over_that_waits)
