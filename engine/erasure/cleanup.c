@@ -178,6 +178,29 @@ static int delete_restored_keys(struct cleanup *c) {
   return rc;
 }
 
+static int refuse_erased_key(void *arg, struct slice key, struct slice value) {
+  struct cleanup *c = arg;
+  struct erasure *r;
+  (void)value;
+  const int rc = erasure_set_match(c->set, key.data, key.n, &r);
+  return rc || !r ? rc : DW_CONFLICT;
+}
+
+static int refuse_erased_lock(void *arg, const dw_prepared *p) {
+  struct cleanup *c = arg;
+  const int rc = dw_prepared_locks(c->e, NULL, &p->id, see_lock, &(struct lock_check){c, p->prepared_ms});
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static int check_no_keys(struct cleanup *c) {
+  int rc = prepared_each(c->e, NULL, refuse_erased_lock, c);
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
+    c->ns = database_ns(db);
+    rc = cleanup_scan(c, (struct slice){0}, refuse_erased_key);
+  }
+  return rc;
+}
+
 /* ---- prepared transactions that another cluster's erasure finds ------------------------------------- */
 
 struct holder_search {
@@ -394,6 +417,10 @@ static int run_pass(struct cleanup *c, int (*pass)(struct cleanup *)) {
 static int delete_older(struct cleanup *c) {
   const int rc = c->restoring ? delete_restored_keys(c) : prepared_each(c->e, NULL, visit_prepared, c);
   return rc ? rc : linked_delete_older(c);
+}
+
+int cleanup_check_no_keys(struct cleanup *c) {
+  return run_pass(c, check_no_keys);
 }
 
 int cleanup_delete_older(struct cleanup *c) {

@@ -126,6 +126,8 @@ int cleanup_queue(struct cleanup *, struct slice key);
 int cleanup_scan(struct cleanup *, struct slice prefix, erasure_visit_fn visit);
 int cleanup_flush(struct cleanup *);
 int cleanup_decide_delete(struct cleanup *, struct write_view *, dw_batch *out, struct slice key);
+/* Returns DW_CONFLICT if c->set covers a key, or may cover one of a prepared transaction. It changes nothing. */
+int cleanup_check_no_keys(struct cleanup *);
 /* The passes for ERASURE_DELETE and ERASURE_CLEAN. They take their own snapshot. The first counts the keys in c->set.
  */
 int cleanup_delete_older(struct cleanup *);

@@ -77,6 +77,11 @@ static bool has_note(struct later_writes *w, struct note note, int (*compare)(co
   return note_count(w) && bsearch(&note, w->notes.data, note_count(w), sizeof note, compare);
 }
 
+void later_writes_set_unknown(struct later_writes *w) {
+  buf_free(&w->notes);
+  w->are_unknown = true;
+}
+
 int later_writes_add_key(struct later_writes *w, uint8_t ns, struct slice key) {
   const int rc = add_note(w, key_hash(ns, key), WHOLE_KEY);
   return rc ? rc : add_note(w, key_hash(ns, key), LOCKED);
@@ -87,6 +92,7 @@ bool later_writes_is_locked(struct later_writes *w, uint8_t ns, struct slice key
 }
 
 enum later_part later_writes_find(struct later_writes *w, uint8_t ns, struct slice key) {
+  if (w->are_unknown) return LATER_WHOLE_KEY;
   if (!note_count(w)) return LATER_NOTHING;
   const struct note whole = {key_hash(ns, key), WHOLE_KEY};
   return has_note(w, whole, by_note) ? LATER_WHOLE_KEY : has_note(w, whole, by_key) ? LATER_ELEMENTS : LATER_NOTHING;

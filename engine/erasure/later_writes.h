@@ -18,12 +18,14 @@ struct later_writes {
   const struct epoch_record *start;
   struct buf notes, scratch;
   bool sorted;
+  bool are_unknown; /* every key counts as written later */
 };
 void later_writes_free(struct later_writes *);
 
 /* Notes the commits of a block up to the LSN `last`. Returns the errors of decoding it, or DW_UNSUPPORTED if there are
  * more than 2 million such keys and elements. */
 int later_writes_add_block(struct later_writes *, const struct wal_block *, dw_lsn last);
+void later_writes_set_unknown(struct later_writes *); /* also forgets the notes */
 /* Notes that a prepared transaction holds the key, so that it must stay as it is. Has the same limit. */
 int later_writes_add_key(struct later_writes *, uint8_t ns, struct slice key);
 bool later_writes_is_locked(struct later_writes *, uint8_t ns, struct slice key);

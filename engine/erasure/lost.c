@@ -136,8 +136,12 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
            " has. Stop this node, promote that one, and rejoin this node as its follower. If that node belongs to a "
            "copy of this cluster, stop both and run 'dabbawal declare-copy DIR' on this one instead",
            node_id);
-  withhold_begin(e, seen.reached.lsn, why);
-  withhold_save(e); /* the follower does not come back once it is the primary */
+  withhold_begin_for_follower(e, seen.reached.lsn, why);
+}
+
+/* A follower's evidence gives only a bound for the erasure's LSN, so a follower below that may still have it. */
+bool erasures_follower_lacks_too(dw_engine *e, dw_lsn tail_lsn, struct erasure_evidence seen) {
+  return tail_lsn < withhold_lsn(e) && (withhold_has_exact_lsn(e) || !seen.recorded_ms || !lacks_erasure(e, &seen));
 }
 
 /* ---- applying them again --------------------------------------------------------------------------- */
@@ -185,8 +189,13 @@ static int note_later_writes(void *writes, const struct wal_block *b) {
 }
 
 static int find_later_writes(dw_engine *e, struct later_writes *w) {
-  const int rc = visit_log(e, w->start->start.lsn, note_later_writes, w);
-  return rc == DW_UNSUPPORTED ? DW_NOT_FOUND : rc; /* there are too many to note */
+  struct engine_positions now;
+  engine_positions(e, &now);
+  const dw_lsn since_lsn = w->start->start.lsn;
+  const int rc = since_lsn < now.oldest.lsn ? DW_NOT_FOUND : visit_log(e, since_lsn, note_later_writes, w);
+  if (rc != DW_NOT_FOUND && rc != DW_UNSUPPORTED) return rc;
+  later_writes_set_unknown(w); /* the log begins after the start, or there are too many to note */
+  return DW_OK;
 }
 
 static int decide_first(void *arg, struct write_view *v, dw_batch *out) {
@@ -225,9 +234,23 @@ static const struct epoch_record *latest_start(const struct erasure_repair *lost
   return latest;
 }
 
-/* Deletes the keys of the erasures that this start has lost, and adds those erasures to `deleted`. */
+/* Returns DW_CONFLICT if an erasure that the operator has not confirmed would have any effect on keys. A linked one may
+ * cover keys of other clusters. */
+static int check_consent(struct cleanup *c, const struct erasure_set *may_keep_all) {
+  bool has_unconfirmed = false;
+  for (size_t i = 0; i < erasure_set_count(c->set); i++) {
+    const struct erasure *r = erasure_set_at(c->set, i);
+    if (erasure_set_find(may_keep_all, &r->id)) continue;
+    if (r->linked) return DW_CONFLICT;
+    has_unconfirmed = true;
+  }
+  return has_unconfirmed ? cleanup_check_no_keys(c) : DW_OK;
+}
+
+/* Deletes the keys of the erasures that this start has lost, and adds those erasures to `deleted`, or skips them. */
 static int delete_lost_by(struct cleanup c, const struct erasure_repair *lost, const struct epoch_record *start,
-                          struct erasure_set *deleted, uint64_t *kept) {
+                          const struct erasure_set *may_keep_all, struct erasure_set *deleted,
+                          struct erasure_repair_result *result) {
   struct erasure_set set = {0};
   struct later_writes writes = {.erasures = &set, .tag = engine_value_tag(c.e), .start = start};
   int rc = DW_OK;
@@ -237,28 +260,31 @@ static int delete_lost_by(struct cleanup c, const struct erasure_repair *lost, c
     if (start_of(lost, i)->epoch == start->epoch) rc = erasure_set_add(&set, erasure_set_at(&lost->set, i));
   for (size_t i = 0; i < erasure_set_count(&set); i++) erasure_set_at(&set, i)->keys = 0;
   if (rc == DW_OK) rc = find_later_writes(c.e, &writes);
+  if (rc == DW_OK && writes.are_unknown) rc = check_consent(&c, may_keep_all);
+  const bool skips = rc == DW_CONFLICT;
   if (rc == DW_OK) rc = cleanup_delete_older(&c);
-  if (rc == DW_OK) rc = buf_append(&deleted->bytes, set.bytes.data, set.bytes.len);
-  *kept += c.kept;
+  if (rc == DW_OK || skips)
+    rc = buf_append(skips ? &result->skipped.bytes : &deleted->bytes, set.bytes.data, set.bytes.len);
+  result->kept += c.kept;
   later_writes_free(&writes);
   buf_free(&set.bytes);
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
+  return rc;
 }
 
 /* Once the first write has passed the log leader, the log has all writes from before the suspension. The latest start
  * comes first, because it keeps the fewest keys, and a repair counts as a later write for the others. The records come
  * last, so that the next attempt finds the erasures missing again if this one fails. */
-int erasures_apply_lost(dw_engine *e, struct erasure_repair *lost, size_t *applied, uint64_t *kept) {
+int erasures_apply_lost(dw_engine *e, struct erasure_repair *lost, const struct erasure_set *may_keep_all,
+                        struct erasure_repair_result *result) {
   const unsigned call = engine_call_begin(e); /* so that closing the engine ends a long scan */
   struct erasure_set deleted = {0};
   struct cleanup c = {.e = e, .set = &lost->set, .restoring = true};
   int rc = engine_upgrade(e, true, NULL);
-  *kept = 0;
   if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_first, &c}, NULL);
   for (auto start = latest_start(lost, UINT64_MAX); rc == DW_OK && start; start = latest_start(lost, start->epoch))
-    rc = delete_lost_by(c, lost, start, &deleted, kept);
-  *applied = erasure_set_count(&deleted);
-  for (size_t i = 0; rc == DW_OK && i < *applied; i++) {
+    rc = delete_lost_by(c, lost, start, may_keep_all, &deleted, result);
+  result->applied = erasure_set_count(&deleted);
+  for (size_t i = 0; rc == DW_OK && i < result->applied; i++) {
     struct repeated_record record = {&c, *erasure_set_at(&deleted, i)};
     rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, &record}, NULL);
   }

@@ -48,6 +48,10 @@ uint64_t erasures_evidence_ms(dw_engine *, struct hash128 *id);
 void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
                              bool trusted, struct erasure_evidence, const struct epoch_hashes *follower);
 
+/* For a node that withholds its data, and a follower whose log ends at this LSN of another history. Returns true if
+ * that follower cannot have the missing erasure either. Reads the store. */
+bool erasures_follower_lacks_too(dw_engine *, dw_lsn tail_lsn, struct erasure_evidence);
+
 /* Returns the last epoch that this node had when it was opened. A primary has begun that one itself. */
 uint64_t erasures_opened_epoch(dw_engine *);
 /* Sets *ms to the time of the commit at this LSN since the Unix epoch, or to UINT64_MAX if the log does not have it.
@@ -62,9 +66,17 @@ struct erasure_repair {
 int erasure_repair_add(struct erasure_repair *, const struct erasure *, const struct epoch_record *start);
 void erasure_repair_free(struct erasure_repair *);
 
+/* Zero-initialize it, and free `skipped`. */
+struct erasure_repair_result {
+  size_t applied;
+  uint64_t kept; /* the keys of the applied erasures that stay */
+  struct erasure_set skipped;
+};
 /* For a primary whose keys are suspended (engine/role/withhold.h). Deletes each erasure's keys, apart from what was
- * written to them since its start, and records it again. It skips an erasure if the log cannot show those writes.
- * *applied counts the others, and *kept the keys with such writes. After an error, it can be called again. Blocks. */
-int erasures_apply_lost(dw_engine *, struct erasure_repair *, size_t *applied, uint64_t *kept);
+ * written to them since its start, and records it again. If the log cannot show those writes, all keys must stay. It
+ * then skips that start's erasures, unless they have no keys or `may_keep_all` has them; that set is sorted by id.
+ * After an error, it can be called again. Blocks. */
+int erasures_apply_lost(dw_engine *, struct erasure_repair *, const struct erasure_set *may_keep_all,
+                        struct erasure_repair_result *);
 
 #endif

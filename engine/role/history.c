@@ -128,6 +128,14 @@ static void end_unverified(dw_engine *e) {
   pthread_mutex_unlock(&e->node_mu);
 }
 
+bool history_has_had_primary(const dw_engine *e) {
+  return e->history.has_had_primary;
+}
+
+void history_note_primary(dw_engine *e) {
+  e->history.has_had_primary = true;
+}
+
 void history_caught_up(dw_engine *e, uint64_t as_of_ns) {
   if (!history_unverified(e) || as_of_ns < e->history.since_ns) return;
   if (engine_replica_sync(e, NULL) != DW_OK) return;
@@ -136,6 +144,7 @@ void history_caught_up(dw_engine *e, uint64_t as_of_ns) {
 }
 
 void history_epoch_begun(dw_engine *e, dw_history_gap gap) {
+  history_note_primary(e);
   if (gap == DW_GAP_COPY) withhold_note_copy(e); /* first, so that one of the two files exists after a crash */
   if (history_unverified(e)) end_unverified(e);
   withhold_note_own_epoch(e);
@@ -163,16 +172,16 @@ int dw_declare_copy(dw_engine *e) {
   if (e->read_only) return dw_fail(DW_READ_ONLY, "nothing was done: this engine was opened read-only");
   const unsigned call = engine_call_begin(e);
   const bool was_suspended = withhold_is_suspended(e); /* only then does the operator overrule a suspension */
+  const bool searches = !was_suspended || withhold_is_inherited(e);
   int rc = history_suspect(e);
   engine_lock(e);
   const bool writes = is_primary(e) && !e->tenure.fenced;
   engine_unlock(e);
-  if (rc == DW_OK && writes && (rc = engine_begin_after_gap(e)) == DW_OK) {
-    e->history.declared_epoch = history_gap_epoch(e);
-    if (was_suspended) withhold_overrule(e);
-  }
+  if (rc == DW_OK && writes) rc = engine_begin_after_gap(e);
   const struct dw_message why = dw_error_keep();
-  if (!was_suspended) engine_check_copy(e);
+  if (rc == DW_OK && writes) e->history.declared_epoch = history_gap_epoch(e);
+  if (searches) engine_check_copy(e); /* first, because the new gap may reveal an erasure */
+  if (rc == DW_OK && writes && was_suspended) withhold_overrule(e);
   engine_call_end(e, call);
   return dw_fail_again(rc, &why);
 }

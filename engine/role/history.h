@@ -23,6 +23,7 @@ struct history_state {
   atomic_uint_fast64_t since_ns; /* monotonic time from which a primary can end that */
   bool opened_declared;          /* history_declared was true at open */
   atomic_uint_fast64_t declared_epoch;
+  atomic_bool has_had_primary;
 };
 
 dw_history history_get(dw_engine *);
@@ -50,6 +51,9 @@ uint64_t history_declared_epoch(const dw_engine *);
 /* Makes the node unverified. If the file cannot be written, that lasts only until the engine closes. */
 int history_suspect(dw_engine *);
 int history_suspect_for(dw_engine *, uint64_t least_ns); /* the same, and no primary ends it before that much time */
+/* True if this node has streamed from a primary, or has been one, since it was opened. Takes no lock. */
+bool history_has_had_primary(const dw_engine *);
+void history_note_primary(dw_engine *); /* reports that this follower streams from a primary */
 /* Reports that this follower has everything that its primary had committed at that monotonic time. */
 void history_caught_up(dw_engine *, uint64_t as_of_ns);
 /* Call this after an epoch record with this `gap` is durable. */

@@ -15,7 +15,8 @@
 
 static const struct suspension NOT_SUSPENDED = {0};
 static const struct suspension UNREAD = {
-    "it runs on a copy, and has not read all erasures in its archive. Repair the archive as its log says. To serve "
+    "it runs on a copy, and has not read all erasures in its archive. Repair the archive; this node's log says how. To "
+    "serve "
     "keys that may have been erased instead, run 'dabbawal declare-copy HOST:PORT' on the primary",
     CAUSE_UNREAD_ARCHIVE, true};
 static const struct suspension STILL_LACKING = {
@@ -279,7 +280,7 @@ int withhold_check_checkpoint(dw_engine *e) {
 }
 
 enum suspension_cause withhold_cause(dw_engine *e) {
-  if (!withhold_is_suspended(e)) return CAUSE_NONE;
+  if (!withhold_is_suspended(e)) return withhold_lsn(e) ? CAUSE_MISSING_ERASURE : CAUSE_NONE;
   engine_lock(e);
   const enum suspension_cause cause = worse(e->tenure.own_suspension.cause, e->tenure.upstream_cause);
   engine_unlock(e);

@@ -19,11 +19,19 @@ dw_lsn withhold_lsn(const dw_engine *e) {
   return lsn == WITHHELD_LSN_SUSPENDED ? 0 : lsn;
 }
 
-static void begin(dw_engine *e, dw_lsn lsn, const char *why, bool also_follower) {
+bool withhold_has_exact_lsn(dw_engine *e) {
+  engine_lock(e);
+  const bool is_exact = e->tenure.withheld_by == EVIDENCE_ARCHIVE;
+  engine_unlock(e);
+  return is_exact;
+}
+
+static void begin(dw_engine *e, dw_lsn lsn, const char *why, enum withhold_evidence evidence) {
   struct request_list done;
   request_list_init(&done);
   engine_lock(e);
-  if ((also_follower || is_primary(e)) && !withhold_lsn(e)) {
+  if ((evidence == EVIDENCE_FILE || is_primary(e)) && !withhold_lsn(e)) {
+    e->tenure.withheld_by = evidence;
     snprintf(e->tenure.withheld_why, sizeof e->tenure.withheld_why, "%s", why);
     e->tenure.withheld_lsn = least(lsn, WITHHELD_LSN_SUSPENDED - 1);
     engine_log(e, DW_LOG_ERROR, "this node refuses all reads and writes: %s", why);
@@ -34,10 +42,10 @@ static void begin(dw_engine *e, dw_lsn lsn, const char *why, bool also_follower)
 }
 
 void withhold_begin(dw_engine *e, dw_lsn lsn, const char *why) {
-  begin(e, lsn, why, false);
+  begin(e, lsn, why, EVIDENCE_ARCHIVE);
 }
 
-void withhold_save(dw_engine *e) {
+static void save(dw_engine *e) {
   char text[24 + sizeof e->tenure.withheld_why];
   pthread_mutex_lock(&e->node_mu);
   const unsigned long long lsn = withhold_lsn(e);
@@ -45,6 +53,11 @@ void withhold_save(dw_engine *e) {
   if (lsn && env_write_file_atomic(e->env, e->dir, FILE_NAME, text, strlen(text)))
     engine_log(e, DW_LOG_ERROR, "a restart will serve the data again: %s", dw_error_keep().text);
   pthread_mutex_unlock(&e->node_mu);
+}
+
+void withhold_begin_for_follower(dw_engine *e, dw_lsn lsn, const char *why) {
+  begin(e, lsn, why, EVIDENCE_FOLLOWER);
+  save(e);
 }
 
 /* A file that cannot be read counts too. */
@@ -61,7 +74,7 @@ static int load_withheld(dw_engine *e) {
   begin(e, greatest((dw_lsn)strtoull(number, NULL, 10), (dw_lsn)1),
         "it was started from older data, as the file " FILE_NAME " in its directory explains. Rejoin it as a "
         "follower. To serve that data anyway, stop it and run 'dabbawal declare-copy DIR'",
-        true);
+        EVIDENCE_FILE);
   free(bytes);
   free(path);
   return rc;

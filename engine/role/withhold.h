@@ -1,6 +1,6 @@
 /* A primary that learns that it holds data which its cluster has removed for good "withholds" its data: it is fenced,
  * and refuses reads of keys, followers and promotions. That ends when it has caught up with another primary,
- * or with a restart unless the state was saved.
+ * or with a restart unless the state was saved. Its followers suspend their keys if they have the same data.
  *
  * If the cluster can remove that data itself, a node only "suspends" its keys until that is done. It refuses reads and
  * writes of keys, except for those of the repair, but it keeps its role, serves followers and can be promoted. Its
@@ -12,6 +12,8 @@
 #define DW_ENGINE_ROLE_WITHHOLD_H
 
 #include "engine/core/engine.h"
+
+enum withhold_evidence { EVIDENCE_ARCHIVE, EVIDENCE_FOLLOWER, EVIDENCE_FILE };
 
 /* A later cause is worse. */
 enum suspension_cause { CAUSE_NONE, CAUSE_UNREAD_ARCHIVE, CAUSE_MISSING_ERASURE };
@@ -31,8 +33,11 @@ struct suspension {
 /* `lsn` is where the history that this node lacks has removed the data. `why` tells clients and the log the cause and
  * the remedy. Does nothing on a follower, or if the node withholds its data already. */
 void withhold_begin(dw_engine *, dw_lsn lsn, const char *why);
-/* Saves the state in DIR/WITHHELD, for evidence that a restart would not find again. Blocks, and logs a failure. */
-void withhold_save(dw_engine *);
+/* The same, but `lsn` is only the position of a follower that has removed the data. That follower does not come back
+ * once it is the primary, so this saves the state in DIR/WITHHELD. Blocks, and logs a failure. */
+void withhold_begin_for_follower(dw_engine *, dw_lsn lsn, const char *why);
+dw_lsn withhold_lsn(const dw_engine *);             /* 0 unless the data is withheld */
+bool withhold_has_exact_lsn(dw_engine *);           /* true if that LSN comes from withhold_begin */
 int withhold_open(dw_engine *);                     /* at open: restores both states */
 int withhold_forget(struct env *, const char *dir); /* deletes it durably, if it exists */
 
@@ -51,7 +56,7 @@ void withhold_overrule(dw_engine *);
 void withhold_note_copy(dw_engine *);    /* this node has begun an epoch on a copy */
 bool withhold_is_unchecked(dw_engine *); /* true if DIR/UNCHECKED exists; reads that file */
 bool withhold_is_suspended(const dw_engine *);
-enum suspension_cause withhold_cause(dw_engine *);
+enum suspension_cause withhold_cause(dw_engine *); /* for followers, so withheld data counts too */
 bool withhold_is_inherited(dw_engine *); /* true if an upstream node's suspension still applies to this node */
 /* A copy refuses followers while it does not know whether it must suspend its keys. A suspension ends that too. */
 void withhold_refuse_followers(dw_engine *, bool refuses);
@@ -80,7 +85,6 @@ void withhold_note_primary(dw_engine *, dw_lsn commit_lsn, uint64_t as_of_ns);
 /* ---- between withhold.c and suspension.c ---- */
 
 #define WITHHELD_LSN_SUSPENDED UINT64_MAX /* in place of the LSN, so that a read needs only one test */
-dw_lsn withhold_lsn(const dw_engine *);   /* 0 unless the data is withheld */
 int suspension_open(dw_engine *);
 void suspension_note_primary(dw_engine *, dw_lsn commit_lsn, uint64_t as_of_ns);
 void suspension_end_withholding(dw_engine *); /* requires node_mu; the keys may stay suspended */

@@ -70,15 +70,15 @@ static bool leave_to_operator(dw_engine *e, const struct lost_at_start *lost) {
 
 /* A primary that was promoted, or has served for long, is no former primary, and withholding would be an outage. */
 static void log_unapplied(dw_engine *e, const struct lost_at_start *lost) {
-  if (lost->doubtful[0])
+  if (lost->doubtful[0] || lost->by_failover[0])
     engine_log(e, DW_LOG_ERROR,
-               "the archive has the erasure %s, which this cluster lacks and does not apply, because a copy of this "
-               "cluster may have stored it. If it is this cluster's own, erase its keys again",
-               lost->doubtful);
+               "the archive has the erasure %s, which this cluster lacks and does not apply, because a failover has "
+               "lost it or a copy of this cluster has stored it. If it is this cluster's own, erase its keys again",
+               lost->doubtful[0] ? lost->doubtful : lost->by_failover);
   if (lost->beyond_log)
     engine_log(e, DW_LOG_ERROR,
-               "an earlier start has lost %zu erasures, and the log no longer shows which of their keys were written "
-               "since. Erase the keys again; 'dabbawal doctor --compliance' lists the erasures",
+               "an earlier start has lost %zu erasures of linked clusters. If the links do not bring them again, erase "
+               "the keys again; 'dabbawal doctor --compliance' lists the erasures",
                lost->beyond_log);
 }
 
@@ -88,34 +88,25 @@ static void suspend_for_erasure(struct erasure_check *c, const char *why, bool r
   withhold_suspend(c->engine, why);
 }
 
-/* A further attempt would only suspend the keys again. Those that were applied are no longer missing. */
-static void give_up(struct erasure_check *c, struct lost_at_start *lost, size_t applied) {
-  lost->beyond_log += lost_count(lost) - applied;
-  (void)buf_append(&c->given_up.bytes, lost->repair.set.bytes.data, lost->repair.set.bytes.len);
-  erasure_set_sort_by_id(&c->given_up);
-}
-
-/* Returns false if it must be tried again. */
-static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
-  dw_engine *e = c->engine;
-  uint64_t kept = 0;
-  size_t applied = 0;
-  suspend_for_erasure(c, APPLYING, !c->has_logged_failure); /* the commit may need a new follower */
-  const int rc = erasures_apply_lost(e, &lost->repair, &applied, &kept);
-  const struct dw_message why = dw_error_keep();
-  if (rc == DW_OK && applied < lost_count(lost)) give_up(c, lost, applied);
-  if (rc == DW_OK && applied) {
-    engine_log(e, DW_LOG_WARN,
-               "this node was started from older data, so it has applied %zu erasures from its archive again. %" PRIu64
-               " of their keys stay, because they were written since",
-               applied, kept);
-    if (applied == lost_count(lost)) withhold_end_upstream(e);
-  } else if (rc && rc != DW_CLOSED && !c->has_logged_failure) {
-    engine_log(e, DW_LOG_ERROR, "cannot apply the archive's erasures again; will retry: %s", why.text);
-  }
-  c->has_logged_failure = rc != DW_OK;
-  withhold_refuse_checkpoints(e, false);
-  return rc == DW_OK;
+static void log_question(struct erasure_check *c, const struct erasure *r) {
+  const struct rfc3339_text requested = rfc3339_format(r->requested_ms * NS_PER_MS);
+  char id[DW_ERASURE_ID_BYTES];
+  hash128_hex(&r->id, id);
+  if (erasure_set_find(&c->skipped, &r->id))
+    engine_log(c->engine, DW_LOG_ERROR,
+               "this node lacks an archived erasure that was requested at %s, and its log does not show which of its "
+               "keys were written since. "
+               "If a copy for tests has stored it, delete the object erasures/%s. Otherwise stop the clients, run "
+               "'dabbawal declare-copy "
+               "HOST:PORT' on this node to keep all of those keys, and erase them again",
+               requested.text, id);
+  else
+    engine_log(c->engine, DW_LOG_ERROR,
+               "this node lacks an archived erasure that another copy of the cluster may have stored. It was requested "
+               "at %s. If a copy for tests has stored it, give that copy its own --archive, and delete the object "
+               "erasures/%s. To apply all such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the "
+               "running primary",
+               requested.text, id);
 }
 
 /* Logs the erasures that the operator has not seen yet. Returns true if there are any. */
@@ -124,16 +115,9 @@ static bool ask_operator(struct erasure_check *c, const struct erasure_set *set)
   bool has_new = false;
   for (size_t i = 0; i < erasure_set_count(set); i++) {
     const struct erasure *r = erasure_set_at(set, i);
-    char id[DW_ERASURE_ID_BYTES];
     if (erasure_set_add(&all, r) == DW_OK && erasure_set_find(&c->asked, &r->id)) continue;
     has_new = true;
-    hash128_hex(&r->id, id);
-    engine_log(c->engine, DW_LOG_ERROR,
-               "this node lacks an archived erasure that another copy of the cluster may have stored. It was requested "
-               "at %s. If a copy for tests has stored it, give that copy its own --archive, and delete the object "
-               "erasures/%s. To apply all such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the "
-               "running primary",
-               rfc3339_format(r->requested_ms * NS_PER_MS).text, id);
+    log_question(c, r);
   }
   buf_free(&c->asked.bytes);
   erasure_set_sort_by_id(&all);
@@ -142,15 +126,63 @@ static bool ask_operator(struct erasure_check *c, const struct erasure_set *set)
   return has_new;
 }
 
+/* This is a new question, so an earlier declaration does not answer it. */
+static void ask_about_skipped(struct erasure_check *c, const struct erasure_set *skipped) {
+  (void)buf_append(&c->skipped.bytes, skipped->bytes.data, skipped->bytes.len);
+  erasure_set_sort_by_id(&c->skipped);
+  buf_free(&c->asked.bytes);
+  suspend_for_erasure(c, DISPUTED, true);
+  ask_operator(c, skipped);
+}
+
+/* Returns false if it must be tried again. */
+static bool apply(struct erasure_check *c, struct lost_at_start *lost) {
+  dw_engine *e = c->engine;
+  struct erasure_repair_result result = {0};
+  suspend_for_erasure(c, APPLYING, !c->has_logged_failure); /* the commit may need a new follower */
+  const int rc = erasures_apply_lost(e, &lost->repair, &c->skipped, &result);
+  const struct dw_message why = dw_error_keep();
+  const bool has_skipped = rc == DW_OK && erasure_set_count(&result.skipped);
+  if (rc == DW_OK && result.applied)
+    engine_log(e, DW_LOG_WARN,
+               "this node was started from older data, so it has applied %zu erasures from its archive again. %" PRIu64
+               " of their keys stay, because they may have been written since",
+               result.applied, result.kept);
+  if (rc && rc != DW_CLOSED && !c->has_logged_failure)
+    engine_log(e, DW_LOG_ERROR, "cannot apply the archive's erasures again; will retry: %s", why.text);
+  c->has_logged_failure = rc != DW_OK;
+  if (has_skipped)
+    ask_about_skipped(c, &result.skipped);
+  else
+    withhold_refuse_checkpoints(e, false);
+  buf_free(&result.skipped.bytes);
+  if (rc || has_skipped) return false;
+  withhold_end_upstream(e);
+  return true;
+}
+
 /* Applying another copy's erasure would delete live keys, and skipping the cluster's own would serve erased ones. A
  * declaration confirms only the erasures that were named before it, and that a search has still found after it. */
-static bool awaits_operator(struct erasure_check *c, const struct lost_at_start *lost) {
+static bool awaits_operator(struct erasure_check *c, const struct lost_at_start *lost, bool is_follower_copy) {
   dw_engine *e = c->engine;
   if (!lost_count(lost) || (!lost->is_disputed && !erasure_set_count(&c->asked))) return false;
   const bool has_new = ask_operator(c, &lost->repair.set);
   if (!has_new && engine_is_primary(e) && c->declared_epoch > c->asked_epoch) return false;
-  suspend_for_erasure(c, DISPUTED, !c->start.is_copy); /* a copy may need other nodes for its election */
+  suspend_for_erasure(c, DISPUTED, !is_follower_copy); /* a copy may need other nodes for its election */
   return true;
+}
+
+/* The gap tells the followers and every later primary, and it turns the erasure into a disputed one. */
+static void dispute_failover(struct erasure_check *c, const struct lost_at_start *lost) {
+  dw_engine *e = c->engine;
+  suspend_for_erasure(c, DISPUTED, false);
+  if (!engine_is_primary(e)) return;
+  (void)history_suspect(e); /* in case it fails before the gap; the mark holds even without its file */
+  if (engine_begin_after_gap(e) == DW_OK)
+    engine_log(e, DW_LOG_WARN,
+               "this node has become the primary with data from before the archived erasure %s. All nodes may have "
+               "been rolled back, so the cluster now counts as started from a copy",
+               lost->by_failover);
 }
 
 /* Returns true if nothing is left to do. */
@@ -158,10 +190,10 @@ static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) 
   dw_engine *e = c->engine;
   const bool has_not_served = c->is_opening || (c->checks_opening && withhold_is_suspended(e));
   const bool applies = lost_count(lost) && (lost->by_copy || has_not_served || c->has_logged_failure);
-  const bool has_just_opened = c->checks_opening && epoch_term(c->start.opened_epoch) == epoch_term(current_epoch(e));
+  const bool has_just_opened = c->checks_opening && epoch_term(c->opened_epoch) == epoch_term(current_epoch(e));
   if (has_just_opened && (leave_to_operator(e, lost) || ((applies || lost->beyond_log) && leave_to_successor(e, lost))))
     return true;
-  if (awaits_operator(c, lost) || (applies && !apply(c, lost))) return false;
+  if (awaits_operator(c, lost, false) || (applies && !apply(c, lost))) return false;
   log_unapplied(e, lost);
   return true;
 }
@@ -182,21 +214,35 @@ static bool has_found_all(struct erasure_check *c) {
   return is_current && !c->is_incomplete;
 }
 
-/* Returns the time until the next attempt, or 0 if none is needed. A promotion clears the marks of a copy only after it
- * has logged its epoch, so they are read first. */
+/* A promotion clears the marks of a copy only after it has logged its epoch, so they are read before the role. */
+static struct node_start describe_start(struct erasure_check *c, bool is_candidate) {
+  const bool is_copy = is_candidate || history_unverified(c->engine), is_cold = c->is_cold;
+  const bool is_primary = engine_is_primary(c->engine);
+  if (is_primary && !c->first_epoch) c->first_epoch = current_epoch(c->engine);
+  return (struct node_start){.opened_epoch = c->opened_epoch,
+                             .first_epoch = c->first_epoch,
+                             .is_follower = !is_primary,
+                             .is_copy = is_copy && !is_primary,
+                             .is_cold = is_cold && (is_primary || !c->first_epoch),
+                             .has_served = c->has_served,
+                             .disputed = &c->asked};
+}
+
+/* Returns the time until the next attempt, or 0 if none is needed. */
 static uint64_t act(struct erasure_check *c, bool has_searched) {
   dw_engine *e = c->engine;
   struct lost_at_start lost = {0};
-  const bool is_candidate = c->is_candidate, is_copy = is_candidate || history_unverified(e);
-  const bool is_primary = engine_is_primary(e);
+  const bool is_candidate = c->is_candidate;
+  const struct node_start start = describe_start(c, is_candidate);
+  const bool is_primary = !start.is_follower;
   uint64_t again_ns = 0;
-  c->start.is_copy = is_copy && !is_primary;
-  c->start.has_served = c->has_served;
-  if (is_primary && !c->start.first_epoch) c->start.first_epoch = current_epoch(e);
   if (withhold_check_role(e)) c->missing.len = 0;
   const bool may_hide_dispute = c->is_incomplete && erasure_set_count(&c->asked); /* its record may be damaged */
-  if (lost_erasures_at_start(e, &c->missing, c->start, &lost) || (may_hide_dispute && !lost_count(&lost))) {
+  if (lost_erasures_at_start(e, &c->missing, start, &lost) || (may_hide_dispute && !lost_count(&lost))) {
     again_ns = RETRY_NS;
+  } else if (lost.may_be_rollback) {
+    dispute_failover(c, &lost);
+    again_ns = POLL_NS;
   } else if (!lost_count(&lost) && (c->missing.len || c->has_found_erasure) && withhold_is_suspended(e) &&
              may_be_unapplied(c)) {
     again_ns = POLL_NS;
@@ -205,7 +251,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
     /* An archive that has never shown an erasure may not be the one that the former upstream node has searched. */
     if (has_found_all(c) && c->has_found_erasure && !lost.beyond_log && !lost.doubtful[0]) withhold_end_upstream(e);
   } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
-    if (!awaits_operator(c, &lost)) suspend_for_erasure(c, APPLYING, false);
+    if (!awaits_operator(c, &lost, start.is_copy)) suspend_for_erasure(c, APPLYING, false);
     again_ns = RETRY_NS;
   } else if (lost.doubtful[0] && c->was_unverified && has_found_all(c)) {
     /* This copy has caught up with a primary that may be an undeclared copy, and that needs time to find that out. */
@@ -218,6 +264,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   if (again_ns) return again_ns;
   if (has_found_all(c)) c->checks_opening = c->was_unverified = false;
   buf_free(&c->asked.bytes);
+  buf_free(&c->skipped.bytes);
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
   /* A search that has succeeded must not suspend the keys only because another one is due. */
   const bool is_complete = has_found_all(c);
@@ -265,6 +312,16 @@ static int record_if_replaced(struct erasure_check *c, const struct hash128 *clu
   return rc;
 }
 
+/* A restart must not forget that the marker was missing until the archive has the loss record. A failure to save that
+ * is tried again after the next search. */
+static void remember_marker(struct erasure_check *c) {
+  const bool minds = minds_loss(c);
+  const struct marker_absence absence = minds ? c->bucket->marker_absence : (struct marker_absence){0};
+  if (!minds) c->bucket->has_new_marker = false; /* it must not count against a later declaration */
+  if (c->bucket->has_new_marker || memcmp(&absence, &c->saved_absence, sizeof absence) == 0) return;
+  if (loss_save_marker_absence(c->engine, absence) == DW_OK) c->saved_absence = absence;
+}
+
 /* The loss records are read last, because a node writes one before it puts the marker or its log back. That node may
  * belong to another cluster. */
 static int find_loss(struct erasure_check *c, const struct hash128 *cluster, struct dw_message *why) {
@@ -285,21 +342,23 @@ static int find_loss(struct erasure_check *c, const struct hash128 *cluster, str
   return rc;
 }
 
-static int hash_record_names(struct erasure_check *c, uint64_t *hash) {
+static uint64_t hash_of(const struct buf *names) {
+  return names->len ? hash64(names->data, names->len) : 0;
+}
+
+static bool has_other_records(struct erasure_check *c) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
   struct buf names = {0};
-  const int rc = archive_erasures_list(c->bucket, &cluster, &names);
-  *hash = names.len ? hash64(names.data, names.len) : 0;
+  const bool differs = archive_erasures_list(c->bucket, &cluster, &names) == DW_OK && hash_of(&names) != c->names_hash;
   buf_free(&names);
-  return rc;
+  return differs;
 }
 
 /* A failure keeps what the last search has found. */
 static int search(struct erasure_check *c) {
   const struct hash128 cluster = engine_cluster_id(c->engine);
   const uint64_t declared_epoch = history_declared_epoch(c->engine);
-  uint64_t names_hash = 0;
-  struct buf found = {0};
+  struct buf names = {0}, found = {0};
   struct dw_message loss = {0}, unreadable = {0};
   set_phase(c, CHECK_ASKING);
   int rc = archive_erasures_find(c->bucket, &cluster, &(struct hash128){{0}});
@@ -308,8 +367,10 @@ static int search(struct erasure_check *c) {
   if (rc && rc != DW_NOT_FOUND) return rc;
   set_phase(c, CHECK_READING);
   rc = find_loss(c, &cluster, &loss);
-  if (rc == DW_OK && c->watches) rc = hash_record_names(c, &names_hash);
-  if (rc == DW_OK) rc = missing_erasures_read(c->engine, c->bucket, &cluster, &found, &unreadable);
+  if (rc == DW_OK) rc = archive_erasures_list(c->bucket, &cluster, &names);
+  if (rc == DW_OK) rc = missing_erasures_read(c->engine, c->bucket, &names, &found, &unreadable);
+  if (rc == DW_OK) c->names_hash = hash_of(&names);
+  buf_free(&names);
   buf_free(rc ? &found : &c->missing);
   if (rc) return rc;
   if (unreadable.text[0] && !c->is_incomplete)
@@ -318,16 +379,14 @@ static int search(struct erasure_check *c) {
   if (loss.text[0] && !c->is_incomplete) engine_log(c->engine, DW_LOG_WARN, "%s", loss.text);
   c->is_incomplete = unreadable.text[0] || loss.text[0];
   c->missing = found;
-  c->names_hash = names_hash;
   c->declared_epoch = declared_epoch;
   return DW_OK;
 }
 
 /* The operator may delete a disputed record, repair a damaged one, acknowledge a loss, or bring records back. */
 static bool is_search_due(struct erasure_check *c, uint64_t request) {
-  uint64_t names_hash;
   if (c->searched < request || erasure_set_count(&c->asked) || c->is_incomplete) return true;
-  return c->watches && hash_record_names(c, &names_hash) == DW_OK && names_hash != c->names_hash;
+  return c->watches && has_other_records(c);
 }
 
 /* Returns false if the thread must end. */
@@ -353,7 +412,7 @@ static void run(void *arg) {
       c->watches |= may_be_copy(c) || history_runs_on_copy(c->engine);
       if (search(c) == DW_OK) c->searched = request;
     }
-    if (!minds_loss(c)) c->bucket->has_new_marker = false; /* it must not count against a later declaration */
+    remember_marker(c);
     if (c->searched < request || c->is_incomplete || env_mono_ns(env) - began_ns >= FIRST_ANSWER_NS)
       c->was_unverified |= was_unverified;
     set_phase(c, CHECK_ACTING);
@@ -406,13 +465,13 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
 }
 
 void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bucket) {
-  *c = (struct erasure_check){
-      .engine = e, .bucket = bucket, .is_opening = true, .start = {.disputed = &c->asked, .given_up = &c->given_up}};
+  *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true};
+  if (bucket) bucket->marker_absence = c->saved_absence = loss_load_marker_absence(e);
   c->has_used_archive = bucket && !is_new_archive(e);
   const uint64_t opened_epoch = erasures_opened_epoch(e); /* an election may have ended since then */
   if (engine_is_primary(e) && epoch_term(opened_epoch) == epoch_term(current_epoch(e)))
-    c->start.opened_epoch = c->start.first_epoch = opened_epoch;
-  c->checks_opening = c->start.opened_epoch && engine_epochs(e, NULL, 0) > 1;
+    c->opened_epoch = c->first_epoch = opened_epoch;
+  c->checks_opening = c->opened_epoch && engine_epochs(e, NULL, 0) > 1;
   service_init(&c->thread, engine_env(e));
   pthread_mutex_init(&c->mu, NULL);
   pthread_cond_init(&c->changed, NULL);
@@ -422,7 +481,7 @@ int erasure_check_start(struct erasure_check *c) {
   dw_engine *e = c->engine;
   const bool is_unverified = history_unverified(e); /* first, because a promotion replaces this mark with the next */
   /* The disk may have had no room for the file. */
-  const bool has_opened_copy = c->start.opened_epoch && history_last_copy(e).epoch == c->start.opened_epoch;
+  const bool has_opened_copy = c->opened_epoch && history_last_copy(e).epoch == c->opened_epoch;
   const bool is_unchecked = has_opened_copy || withhold_is_unchecked(e);
   if (is_unchecked && is_new_archive(e))
     engine_log(e, DW_LOG_WARN,
@@ -452,14 +511,18 @@ void erasure_check_running_copy(struct erasure_check *c) {
 
 void erasure_check_before_promotion(struct erasure_check *c, dw_history_gap gap) {
   c->is_candidate = gap == DW_GAP_COPY;
-  await_search(c, gap == DW_GAP_COPY, FIRST_ANSWER_NS, gap == DW_GAP_COPY);
+  c->is_cold = !history_has_had_primary(c->engine);
+  await_search(c, gap == DW_GAP_COPY || c->is_cold, FIRST_ANSWER_NS, gap == DW_GAP_COPY);
 }
 
 void erasure_check_after_promotion(struct erasure_check *c) {
+  const bool is_primary = engine_is_primary(c->engine), was_copy = c->is_candidate;
   pthread_mutex_lock(&c->mu);
-  if (c->is_candidate) c->gap_epoch = history_gap_epoch(c->engine); /* this gap has had its search */
+  if (was_copy) c->gap_epoch = history_gap_epoch(c->engine); /* this gap has had its search */
   c->is_candidate = false;
-  request_if_due(c, withhold_is_suspended(c->engine)); /* its upstream node may have found a newer erasure */
+  if (!is_primary) c->is_cold = false;
+  /* The upstream node of a suspended copy may have found a newer erasure. */
+  request_if_due(c, (is_primary && !was_copy) || withhold_is_suspended(c->engine));
   pthread_mutex_unlock(&c->mu);
   service_wake(&c->thread);
 }
@@ -478,7 +541,7 @@ void erasure_check_free(struct erasure_check *c) {
   bucket_close(c->bucket);
   buf_free(&c->missing);
   buf_free(&c->asked.bytes);
-  buf_free(&c->given_up.bytes);
+  buf_free(&c->skipped.bytes);
   pthread_cond_destroy(&c->changed);
   pthread_mutex_destroy(&c->mu);
 }

@@ -1,10 +1,11 @@
 /* A thread that searches the archive for erasures that a start from older data has lost (engine/erasure/lost.h). It
- * searches when the node opens as the primary, when the node learns that it is a copy, and at each gap in the history.
+ * searches when the node becomes the primary, when the node learns that it is a copy, and at each gap in the history.
  *
  * A node that lacks such an erasure suspends its keys (engine/role/withhold.h). A primary then applies the erasure
- * again, and a follower waits for it. If another copy of the cluster may have stored the erasure, both wait for an
- * operator. A primary that opens and does not know that it is a copy withholds its data instead. A copy that cannot
- * read its archive suspends its keys until it can, and so does a node that has restarted while it lacked an erasure.
+ * again, and a follower waits for it. If another copy of the cluster may have stored the erasure, or if the log
+ * cannot show which keys were written since, both wait for an operator. A primary that opens and does not know that it
+ * is a copy withholds its data instead. A copy that cannot read its archive suspends its keys until it can, and so does
+ * a node that has restarted while it lacked an erasure.
  *
  * Any thread may call the functions between erasure_check_init and erasure_check_free. */
 #ifndef DW_ARCHIVE_ERASURE_CHECK_H
@@ -20,27 +21,28 @@ struct erasure_check {
   dw_engine *engine;
   struct bucket *bucket;
   struct service thread;
-  atomic_bool is_opening;   /* the engine has no users yet */
-  atomic_bool is_candidate; /* a promotion with a copy's gap is running */
-  atomic_bool has_served;   /* as in struct node_start */
+  atomic_bool is_opening;          /* the engine has no users yet */
+  atomic_bool is_candidate;        /* a promotion with a copy's gap is running */
+  atomic_bool has_served, is_cold; /* as in struct node_start */
 
   /* Only the thread uses these. */
-  struct node_start start;
-  struct buf missing;     /* what the last search has found, until nothing is left to do */
-  uint64_t searched;      /* the last request that a search has answered */
-  bool is_incomplete;     /* that search could not decode a record, or the archive has lost objects */
-  bool checks_opening;    /* it opened as the primary, and has not yet acted on a search */
-  bool has_found_erasure; /* the node has suspended its keys for a record in this archive */
+  uint64_t opened_epoch, first_epoch; /* as in struct node_start */
+  struct buf missing;                 /* what the last search has found, until nothing is left to do */
+  uint64_t searched;                  /* the last request that a search has answered */
+  bool is_incomplete;                 /* that search could not decode a record, or the archive has lost objects */
+  bool checks_opening;                /* it opened as the primary, and has not yet acted on a search */
+  bool has_found_erasure;             /* the node has suspended its keys for a record in this archive */
   bool was_unverified; /* it was unverified while a search failed or was slow, and no search has been complete since */
   bool watches;        /* it has searched on a copy, whose archive may still be arriving */
   uint64_t names_hash; /* of the records' names, at the last search that has succeeded */
-  bool has_used_archive;       /* before it was opened */
-  bool has_logged_failure;     /* the last attempt to apply erasures has failed */
-  dw_lsn resume_lsn;           /* the suspension ends when this is applied; 0 if that is not known yet */
-  struct erasure_set asked;    /* those that the log has named to the operator, while a dispute is open; sorted by id */
-  struct erasure_set given_up; /* as in struct node_start */
-  uint64_t asked_epoch;        /* the node's epoch when it last named one */
-  uint64_t declared_epoch;     /* history_declared_epoch before the last search that has succeeded */
+  bool has_used_archive;               /* before it was opened */
+  struct marker_absence saved_absence; /* as in the file */
+  bool has_logged_failure;             /* the last attempt to apply erasures has failed */
+  dw_lsn resume_lsn;                   /* the suspension ends when this is applied; 0 if that is not known yet */
+  struct erasure_set asked;   /* those that the log has named to the operator, while a dispute is open; sorted by id */
+  struct erasure_set skipped; /* those whose keys may all stay once the operator has answered; sorted by id */
+  uint64_t asked_epoch;       /* the node's epoch when it last named one */
+  uint64_t declared_epoch;    /* history_declared_epoch before the last search that has succeeded */
 
   pthread_mutex_t mu; /* guards the rest */
   pthread_cond_t changed;

@@ -280,6 +280,7 @@ static void on_close(struct node *n, int code, const char *why, uint64_t retry_n
   uint64_t sender;
   const struct msg_removal *removal = receiver_removal(f->r, &sender);
   if (removal_reported(n, sender, removal)) return;
+  if (receiver_lacks_erasure(f->r)) withhold_note_upstream(n->e, CAUSE_MISSING_ERASURE);
   bool refused = receiver_state(f->r) == DW_PEER_REFUSED, again = strcmp(f->last_end, why) == 0;
   snprintf(f->last_end, sizeof f->last_end, "%s", why);
   if (f->fetch && !receiver_seeking(f->r)) {
@@ -617,6 +618,7 @@ static void relays_lost(struct node *n) {
 static void verify_history(struct node *n, dw_lsn primary_commit, uint64_t round_trip_ns) {
   struct engine_positions pos;
   if (receiver_state(n->follow->r) != DW_PEER_STREAMING) return;
+  history_note_primary(n->e);
   withhold_note_primary(n->e, primary_commit, node_now(n) - round_trip_ns);
   if (!history_unverified(n->e)) return;
   engine_positions(n->e, &pos);

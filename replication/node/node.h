@@ -103,6 +103,7 @@ struct locate_job {
   unsigned cuts; /* of the node, when it began */
   int rc;
   struct position_decision decision;
+  bool has_withheld_data; /* the follower lacks the erasure for which this node withholds its data */
   struct wal_cursor *cursor;
   char why[MSG_TEXT_BYTES];
 };

@@ -287,24 +287,37 @@ static void begin_above(struct locate_job *j) {
            (unsigned long long)j->hello.node_id, (unsigned long long)d->above, j->why);
 }
 
+static struct erasure_evidence evidence_in(dw_engine *e, const struct msg_hello *h) {
+  const dw_point reached = {h->applied.epoch, h->applied.lsn};
+  struct erasure_evidence seen = erasure_evidence_of(e, reached, h->erased_ms, h->erasure_age_ms);
+  seen.id = h->erasure_id;
+  return seen;
+}
+
 /* Cases C and G are those of a follower that has applied what this history lacks. */
 static void check_erasures(const struct locate_job *j) {
   const struct msg_hello *h = &j->hello;
   if (j->relay || !h->erased_ms || (j->decision.which != 'C' && j->decision.which != 'G')) return;
   dw_engine *e = j->peer->n->e;
-  const dw_point reached = {h->applied.epoch, h->applied.lsn};
   struct epoch_hashes epochs = {0};
   for (; epochs.count < h->epoch_count && epochs.count < EPOCH_HASHES_MAX; epochs.count++)
     epochs.at[epochs.count] = h->epochs[epochs.count].hash;
-  struct erasure_evidence seen = erasure_evidence_of(e, reached, h->erased_ms, h->erasure_age_ms);
-  seen.id = h->erasure_id;
-  erasures_check_follower(e, j->epochs, j->epoch_count, h->node_id, !j->peer->guest, seen, &epochs);
+  erasures_check_follower(e, j->epochs, j->epoch_count, h->node_id, !j->peer->guest, evidence_in(e, h), &epochs);
 }
 
-/* No follower may get withheld data, or give up its own for it. */
-static void refuse_if_withheld(dw_engine *e, struct position_decision *d) {
+static bool has_withheld_data(const struct locate_job *j) {
+  dw_engine *e = j->peer->n->e;
+  if (!withhold_lsn(e) || !hash128_eq(&j->hello.cluster_id, &j->cluster_id)) return false;
+  return j->decision.kind == POSITION_STREAM ||
+         erasures_follower_lacks_too(e, j->hello.tail.lsn, evidence_in(e, &j->hello));
+}
+
+/* No follower may get withheld data, or give up its own for it. The LSN makes a follower suspend its keys. */
+static void refuse_if_withheld(dw_engine *e, struct locate_job *j) {
+  struct position_decision *d = &j->decision;
   if (withhold_check_role(e) == DW_OK) return;
-  *d = (struct position_decision){.kind = POSITION_REFUSE, .which = d->which, .code = DW_STALE};
+  *d = (struct position_decision){
+      .kind = POSITION_REFUSE, .which = d->which, .code = DW_STALE, .lsn = j->has_withheld_data ? withhold_lsn(e) : 0};
   dw_fail_prefix(DW_STALE, "the upstream node reports");
   dw_error_copy(d->text, sizeof d->text);
 }
@@ -327,6 +340,7 @@ static void locate_run(void *arg) {
   }
   if (j->rc) dw_error_copy(j->why, sizeof j->why);
   if (j->rc == DW_OK) check_erasures(j);
+  j->has_withheld_data = j->rc == DW_OK && has_withheld_data(j);
   if (j->rc == DW_OK && j->decision.above) begin_above(j);
 }
 
@@ -378,7 +392,7 @@ static void locate_done(void *arg) {
   j->cursor = NULL;
   if (j->rc == DW_OK) {
     if (pos.fenced) leave_it_to_the_successor(&j->decision);
-    refuse_if_withheld(n->e, &j->decision);
+    refuse_if_withheld(n->e, j);
     refuse_an_older(n, &j->hello, pos.applied.lsn, &j->decision);
     quorum_located(&n->quorum, p, &j->decision);
     if (j->decision.kind == POSITION_STREAM || j->decision.kind == POSITION_TRUNCATE) p->pin = j->decision.pos.lsn;

@@ -249,7 +249,8 @@ struct msg_removal {
 
 struct msg_refuse {
   uint16_t code;  /* DW_* */
-  dw_lsn lsn;     /* since which LSN, 0: does not apply. DW_FENCED: the node that the frame's epoch was promised to */
+  dw_lsn lsn;     /* since which LSN, 0: does not apply. DW_FENCED: the node that the frame's epoch was promised to.
+                   * DW_STALE: the follower lacks an erasure at or before this LSN */
   char text[MSG_TEXT_BYTES + 1];
   struct msg_removal removal; /* appended later; only with DW_INVALID */
 };

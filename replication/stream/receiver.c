@@ -148,6 +148,7 @@ void receiver_connected(struct receiver *r, const struct receiver_position *pos,
     r->seek.rounds = 0;
   r->welcome = (struct msg_welcome){0};
   r->removal = (struct msg_removal){0};
+  r->lacks_erasure = false;
   r->peer_epoch = 0;
   r->rounds = 0;
   r->parted = r->heard = r->streamed = false;
@@ -560,6 +561,9 @@ const char *receiver_refusal(const struct receiver *r) {
 const struct msg_removal *receiver_removal(const struct receiver *r, uint64_t *sender) {
   *sender = r->refuser;
   return &r->removal;
+}
+bool receiver_lacks_erasure(const struct receiver *r) {
+  return r->lacks_erasure;
 }
 uint64_t receiver_staleness_ns(const struct receiver *r, uint64_t now_ns) {
   return staleness_ns(&r->stale, now_ns);

@@ -248,6 +248,7 @@ enum link_end receiver_link_end(const struct receiver *);
 const char *receiver_refusal(const struct receiver *); /* text of the last refusal or error, "" once streaming */
 /* Returns the removal that a REFUSE on the last connection reported (node_id 0 if none did), and the sender's id. */
 const struct msg_removal *receiver_removal(const struct receiver *, uint64_t *sender);
+bool receiver_lacks_erasure(const struct receiver *); /* a REFUSE on the last connection has reported that */
 uint64_t receiver_staleness_ns(const struct receiver *, uint64_t now_ns);
 /* For readers on other threads: UINT64_MAX: unknown, else monotonic time; staleness = now - that. */
 uint64_t receiver_fresh_as_of(const struct receiver *);

@@ -59,10 +59,11 @@ static void on_refuse(struct receiver *r, const struct frame *f) {
   }
   r->removal = m.removal;
   r->refuser = f->h.sender;
-  if (m.lsn)
-    recv_end(r, m.code, false, "refused (%s, since LSN %llu): %s", dw_rc_name(m.code), (ull)m.lsn, m.text);
-  else if (m.code == DW_STALE) /* temporary, and routine during a switchover */
+  r->lacks_erasure = m.code == DW_STALE && m.lsn;
+  if (m.code == DW_STALE) /* temporary, and routine during a switchover */
     recv_end(r, m.code, false, "%s", m.text);
+  else if (m.lsn)
+    recv_end(r, m.code, false, "refused (%s, since LSN %llu): %s", dw_rc_name(m.code), (ull)m.lsn, m.text);
   else
     recv_end(r, m.code, false, "refused (%s): %s", dw_rc_name(m.code), m.text);
 }

@@ -67,6 +67,7 @@ struct receiver {
   char end_text[MSG_TEXT_BYTES + 1];
   struct msg_removal removal; /* from a REFUSE on this connection */
   uint64_t refuser;           /* the sender of that REFUSE */
+  bool lacks_erasure;         /* that REFUSE said so */
   uint64_t linger_ns;
   bool at_archive;        /* the driver reads it, or is about to: nothing is dialled */
   unsigned unreadable;    /* checkpoints that could not be opened since the last one that was installed */

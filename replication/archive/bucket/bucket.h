@@ -78,6 +78,12 @@ struct bucket_outage {
   void *arg;
 };
 
+/* Describes a directory whose marker is missing. It is zero otherwise. */
+struct marker_absence {
+  uint64_t since_ns;  /* wall time */
+  uint64_t dir_inode; /* when the marker was last missing; 0 if there was no directory */
+};
+
 /* The first member of each store type's own struct. */
 struct bucket {
   const struct bucket_ops *ops;
@@ -87,8 +93,9 @@ struct bucket {
   /* If the owner sets it, each put first asks whether the data may go to this URL, and returns any error. */
   int (*may_put)(void *arg, const char *url);
   void *may_put_arg;
-  char refusal[64];        /* the store's error code for the last request, or "" (unreadable.h) */
-  bool keeps_versions;     /* a delete has only added a delete marker, and so freed no space */
+  char refusal[64];                     /* the store's error code for the last request, or "" (unreadable.h) */
+  bool keeps_versions;                  /* a delete has only added a delete marker, and so freed no space */
+  struct marker_absence marker_absence; /* the owner may set it to what an earlier handle has seen */
   bool has_new_marker;     /* a directory's marker was missing, and was then written again. The owner may reset it */
   bool write_once;         /* the result of the last write_once_probe (write_once.h) */
   uint32_t next_probe_day; /* days since 1970: when merging probes again */

@@ -31,8 +31,6 @@ struct folder {
   struct env *env;
   char root[BUCKET_URL_MAX + 1];
   bool swept;
-  uint64_t unmarked_ns;    /* the wall time since which the marker has been missing, or 0 */
-  uint64_t unmarked_inode; /* of the root directory when the marker was last missing; 0 if there was none */
 };
 
 struct path {
@@ -51,24 +49,35 @@ static bool go_up(const struct folder *f, struct path *p) {
   return strlen(p->text) > strlen(f->root);
 }
 
-/* A disk that is mounted again brings another directory, with an old marker. Not every file system has birth times. */
-static void watch_mark(struct folder *f, bool is_there) {
+static struct env_place place_of(const struct folder *f, const char *name) {
   struct env_place at = {0};
-  if (f->env->ops->place) (void)f->env->ops->place(f->env, f->root, is_there ? BUCKET_MARK : ".", &at);
-  if (is_there) {
-    f->bucket.has_new_marker |= (at.dir_inode && at.dir_inode == f->unmarked_inode) || at.birth_ns > f->unmarked_ns;
-    f->unmarked_ns = 0;
-  } else if (f->env->ops->exists(f->env, path_of(f, BUCKET_MARK).text, &is_there) == DW_OK && !is_there) {
-    /* No mount has come between the two looks, so `at` is the directory without the marker. */
-    if (!f->unmarked_ns) f->unmarked_ns = env_wall_ns(f->env);
-    f->unmarked_inode = at.dir_inode;
-  }
+  if (f->env->ops->place) (void)f->env->ops->place(f->env, f->root, name, &at);
+  return at;
+}
+
+/* The second check makes sure that no mount has changed the directory meanwhile. */
+static void note_missing_mark(struct folder *f) {
+  struct marker_absence *absence = &f->bucket.marker_absence;
+  const uint64_t dir_inode = place_of(f, ".").dir_inode;
+  bool has_returned = false;
+  if (f->env->ops->exists(f->env, path_of(f, BUCKET_MARK).text, &has_returned) || has_returned) return;
+  if (!absence->since_ns) absence->since_ns = env_wall_ns(f->env);
+  absence->dir_inode = dir_inode;
+}
+
+/* A disk that is mounted again brings another directory, with an old marker. Not every file system has birth times. */
+static void note_returned_mark(struct folder *f) {
+  struct marker_absence *absence = &f->bucket.marker_absence;
+  const struct env_place at = place_of(f, BUCKET_MARK);
+  f->bucket.has_new_marker |= (at.dir_inode && at.dir_inode == absence->dir_inode) || at.birth_ns > absence->since_ns;
+  *absence = (struct marker_absence){0};
 }
 
 static int check_mark(struct folder *f) {
   bool there = false;
   int rc = f->env->ops->exists(f->env, path_of(f, BUCKET_MARK).text, &there);
-  if (rc == DW_OK && (!there || f->unmarked_ns)) watch_mark(f, there);
+  if (rc == DW_OK && !there) note_missing_mark(f);
+  if (rc == DW_OK && there && f->bucket.marker_absence.since_ns) note_returned_mark(f);
   if (rc || there) return rc;
   return dw_fail(DW_IO, "%s is not an archive, or its disk is not mounted: the file " BUCKET_MARK " is missing",
                  f->bucket.url);

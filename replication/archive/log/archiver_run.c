@@ -29,9 +29,9 @@ void archiver_runner_free(struct archiver_runner *d) {
 int archiver_initialize(dw_engine *e, struct bucket *bucket) {
   if (!engine_epochs(e, NULL, 0)) return dw_fail(DW_STALE, "this node has no data yet");
   if (!withhold_is_inherited(e)) return bucket_begin(bucket);
-  bool lacks_marker = false;
-  int rc = loss_marker_missing(bucket, &lacks_marker);
-  if (lacks_marker) rc = DW_NOT_FOUND;
+  struct buf byte = {0};
+  const int rc = bucket_get_range(bucket, BUCKET_MARK, 0, 1, &byte);
+  buf_free(&byte);
   return rc ? dw_fail_prefix(rc,
                              "this node initializes no new archive while its keys are suspended; see the primary's log")
             : DW_OK;
@@ -54,7 +54,7 @@ static int look_at_all(struct archiver_runner *d) {
   struct catalog c = {0};
   int rc = meet(d);
   if (rc == DW_OK) rc = catalog_load(&c, d->bucket, &d->log.cluster, d->log.oldest.lsn ? d->log.oldest.lsn : 1);
-  if (rc == DW_OK) rc = loss_record_if_emptied(d->engine, d->bucket, &d->log.cluster);
+  if (rc == DW_OK && !c.object_count) rc = loss_record_if_emptied(d->engine, d->bucket, &d->log.cluster);
   if (rc) {
     catalog_free(&c);
     return rc;

@@ -2,14 +2,20 @@
 #include "replication/archive/log/loss_record.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "engine/core/access.h"
 #include "engine/core/engine.h"
+#include "engine/lifecycle/identity.h"
 #include "engine/maintenance/archive_hooks.h"
 #include "replication/archive/log/object.h"
 #include "replication/archive/log/unreadable.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/service/clock.h"
+
+#define ABSENCE_FILE "NOMARKER"
+#define ABSENCE_BYTES 16u
 
 struct loss_name loss_record_name(const struct hash128 *cluster) {
   struct loss_name name;
@@ -73,4 +79,27 @@ int loss_record_if_emptied(dw_engine *e, struct bucket *bucket, const struct has
   rc = loss_record_write(bucket, cluster, env_wall_ns(engine_env(e)),
                          "all archived log was deleted, so the archive was probably emptied");
   return rc ? rc : engine_note_archive_has_log(e, false);
+}
+
+struct marker_absence loss_load_marker_absence(dw_engine *e) {
+  struct env *env = engine_env(e);
+  struct marker_absence absence = {0};
+  uint8_t *bytes = NULL;
+  size_t n = 0;
+  char *path = env->ops->place ? path_join(engine_dir(e), ABSENCE_FILE) : NULL;
+  if (path && env_read_file(env, path, ABSENCE_BYTES, &bytes, &n) == DW_OK && n == ABSENCE_BYTES)
+    absence = (struct marker_absence){get_u64(bytes), get_u64(bytes + 8)};
+  free(bytes);
+  free(path);
+  return absence;
+}
+
+int loss_save_marker_absence(dw_engine *e, struct marker_absence absence) {
+  struct env *env = engine_env(e);
+  uint8_t bytes[ABSENCE_BYTES];
+  if (!env->ops->place) return DW_OK;
+  if (!absence.since_ns) return state_file_delete(env, engine_dir(e), ABSENCE_FILE);
+  put_u64(bytes, absence.since_ns);
+  put_u64(bytes + 8, absence.dir_inode);
+  return env_write_file_atomic(env, engine_dir(e), ABSENCE_FILE, bytes, sizeof bytes);
 }

@@ -31,4 +31,9 @@ int loss_marker_missing(struct bucket *, bool *missing);
  * log is uploaded again. It also returns the errors of the node's disk. */
 int loss_record_if_emptied(dw_engine *, struct bucket *, const struct hash128 *cluster);
 
+/* DIR/NOMARKER keeps the absence of the marker over a restart. A file that cannot be read gives zero, and saving zero
+ * deletes the file. Saving has the errors of the node's disk. */
+struct marker_absence loss_load_marker_absence(dw_engine *);
+int loss_save_marker_absence(dw_engine *, struct marker_absence);
+
 #endif

@@ -83,16 +83,14 @@ static int read_with_archived_keys(dw_engine *e, struct bucket *bucket, const st
   return archive_erasures_read(bucket, name, *archived, &out->record, &out->history);
 }
 
-int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, struct buf *missing,
+int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct buf *names, struct buf *missing,
                           struct dw_message *unreadable) {
-  struct buf names = {0};
   struct erasure_set own = {0};
   struct key_ring *archived_keys = NULL;
-  int rc = archive_erasures_list(bucket, cluster, &names);
-  if (rc == DW_OK && names.len) rc = load_own(e, DW_EVENTUAL, &own);
-  const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
+  int rc = names->len ? load_own(e, DW_EVENTUAL, &own) : DW_OK;
+  const struct erasure_name *name = (const struct erasure_name *)(const void *)names->data;
   missing->len = 0;
-  for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
+  for (size_t i = 0; rc == DW_OK && i < names->len / sizeof *name; i++) {
     struct missing_erasure one;
     if (erasure_set_find(&own, &name[i].id)) continue;
     rc = read_with_archived_keys(e, bucket, &name[i], &archived_keys, &one);
@@ -108,7 +106,6 @@ int missing_erasures_read(dw_engine *e, struct bucket *bucket, const struct hash
   }
   key_ring_close(archived_keys);
   buf_free(&own.bytes);
-  buf_free(&names);
   return rc;
 }
 
@@ -116,7 +113,7 @@ struct history {
   struct node_start node;
   struct erasure_set own;
   struct epoch_record *epochs;
-  uint64_t *preceding_ms; /* for each copy's epoch, the time of the last commit before it; UINT64_MAX if unknown */
+  uint64_t *preceding_ms; /* the time of the last commit before each copy's epoch and the first epoch, or UINT64_MAX */
   size_t count;
   dw_lsn oldest_lsn; /* the log has the commits after it */
 };
@@ -127,7 +124,7 @@ static void assume_promotion(dw_engine *e, struct history *h, struct wal_pos app
                                                 .wall_ns = env_wall_ns(engine_env(e)),
                                                 .reason = EPOCH_PROMOTED,
                                                 .start = applied,
-                                                .gap = DW_GAP_COPY};
+                                                .gap = h->node.is_copy ? DW_GAP_COPY : DW_GAP_NONE};
   if (!h->node.first_epoch) h->node.first_epoch = epoch;
 }
 
@@ -141,12 +138,13 @@ static int load_history(dw_engine *e, struct history *h) {
   if (!h->epochs || !h->preceding_ms) return dw_fail_nomem((cap + 1) * sizeof *h->epochs);
   h->count = least(cap, engine_epochs(e, h->epochs, cap));
   if (!h->count) return dw_fail(DW_STALE, "this node has no data yet");
-  if (h->node.is_copy) assume_promotion(e, h, positions.applied);
+  if (h->node.is_follower && (h->node.is_copy || h->node.is_cold)) assume_promotion(e, h, positions.applied);
   int rc = DW_OK;
   /* An operator who opens a declared copy as the primary vouches for data whose age the log no longer shows. */
   const uint64_t declared_epoch = history_opened_declared(e) ? h->node.opened_epoch : 0;
   for (size_t i = 0; rc == DW_OK && i < h->count; i++) {
-    if (h->epochs[i].gap == DW_GAP_COPY) rc = erasures_commit_ms(e, h->epochs[i].start.lsn, &h->preceding_ms[i]);
+    if (h->epochs[i].gap == DW_GAP_COPY || h->epochs[i].epoch == h->node.first_epoch)
+      rc = erasures_commit_ms(e, h->epochs[i].start.lsn, &h->preceding_ms[i]);
     if (h->epochs[i].epoch == declared_epoch && h->preceding_ms[i] == UINT64_MAX) h->preceding_ms[i] = 0;
   }
   return rc ? rc : load_own(e, DW_EVENTUAL, &h->own); /* erasure_lost_by excludes what is merely not applied yet */
@@ -209,44 +207,88 @@ static uint64_t age_ms_of(dw_engine *e, const struct node_start *node, const str
   return node->has_served && erasure_set_find(node->disputed, &r->id) ? UINT64_MAX : erasure_age_ms(e, r->recorded_ms);
 }
 
+/* Where this node's history has left that of an erasure. */
+struct divergence {
+  const struct epoch_record *start; /* the epoch that has left the erasure behind */
+  const struct epoch_record *since; /* the first epoch that began after the erasure, and that its history lacks */
+  const struct epoch_record *kept;  /* the writes since this epoch stay */
+  bool is_before_uptime;            /* the erasure is older than this node's own start */
+};
+
 /* A fork that seems older than the erasure may have had a slow clock, or its original may have gone on. An operator
  * decides that, by declaring a copy. The writes since the fork stay in either case. */
-static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct erasure *r,
-                                const struct archived_history *theirs, struct lost_at_start *lost) {
-  const uint64_t epoch = theirs->epoch, age_ms = age_ms_of(e, &h->node, r);
-  const size_t shared = shared_epoch_count(h->epochs, h->count, &theirs->epochs);
+static bool find_divergence(dw_engine *e, const struct history *h, const struct missing_erasure *missing,
+                            struct divergence *d) {
+  const struct erasure *r = &missing->record;
+  const size_t shared = shared_epoch_count(h->epochs, h->count, &missing->history.epochs);
   if (shared == h->count)
-    return DW_OK; /* that history has branched off after the last start, whatever the clocks say */
-  struct erasure_evidence seen = erasure_evidence_of(e, (dw_point){epoch, r->recorded_lsn}, r->recorded_ms, age_ms);
+    return false; /* that history has branched off after the last start, whatever the clocks say */
+  struct erasure_evidence seen = erasure_evidence_of(e, (dw_point){missing->history.epoch, r->recorded_lsn},
+                                                     r->recorded_ms, age_ms_of(e, &h->node, r));
+  d->is_before_uptime = seen.later_epoch != 0;
   if (seen.later_epoch) seen.later_epoch = h->node.first_epoch; /* a follower's start begins no epoch */
   const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
-  const struct epoch_record *start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, seen.reached);
-  if (!by_time && (r->remote || !seen.later_epoch)) return DW_OK;
-  if (!start) start = by_time;
-  if (!start || is_covered(&h->own, r)) return DW_OK;
-  const struct epoch_record *since = by_time ? by_time : start + 1;
-  if (since < h->epochs + shared) since = h->epochs + shared;
-  const bool by_copy = ran_as_copy(h, since, UINT64_MAX), is_overruled = has_failed_over(h, since);
+  if (!by_time && (r->remote || !seen.later_epoch)) return false;
+  d->start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, seen.reached);
+  if (!d->start) d->start = by_time;
+  if (!d->start) return false;
+  d->since = by_time ? by_time : d->start + 1;
+  if (d->since < h->epochs + shared) d->since = h->epochs + shared;
+  d->kept = shared ? h->epochs + shared : first_kept_start(h, d->start, seen);
+  return true;
+}
+
+/* Data with a commit from after the erasure may have run beside the history that has the erasure. So may a node that
+ * has served since a start that is dated before the erasure. */
+static bool may_belong_to_another_copy(const struct history *h, const struct missing_erasure *missing,
+                                       const struct divergence *d) {
+  const uint64_t recorded_ms = missing->record.recorded_ms;
+  return has_failed_over(h, d->since) || !ran_as_copy(h, d->since, recorded_ms) ||
+         (h->node.has_served && d->since->wall_ns / NS_PER_MS < recorded_ms) ||
+         began_on_another_copy(h, &missing->history);
+}
+
+/* After a rollback of all nodes, the new primary has started after the erasure, and has had no primary since. */
+static void note_failover(const struct history *h, const struct erasure *r, const struct divergence *d,
+                          struct lost_at_start *lost) {
+  hash128_hex(&r->id, lost->by_failover);
+  if (!h->node.is_cold || !d->is_before_uptime || d->since->epoch != h->node.first_epoch) return;
+  const uint64_t commit_ms = h->preceding_ms[d->since - h->epochs];
+  lost->may_be_rollback |= commit_ms <= r->recorded_ms || commit_ms == UINT64_MAX;
+}
+
+/* A primary without an archive can only erase the keys again, and a follower may be unable to compare the records. */
+static bool may_have_been_repeated(const struct history *h, const struct divergence *d) {
+  for (size_t i = 0; i < erasure_set_count(&h->own); i++) {
+    const struct erasure *own = erasure_set_at(&h->own, i);
+    if (own->recorded_lsn > d->kept->start.lsn && !erasure_id_is_special(&own->id)) return true;
+  }
+  return false;
+}
+
+static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct missing_erasure *missing,
+                                struct lost_at_start *lost) {
+  const struct erasure *r = &missing->record;
+  struct divergence d;
+  if (!find_divergence(e, h, missing, &d) || is_covered(&h->own, r)) return DW_OK;
+  const bool by_copy = ran_as_copy(h, d.since, UINT64_MAX), is_overruled = has_failed_over(h, d.since);
+  if (is_overruled && !r->remote && !by_copy) note_failover(h, r, &d, lost);
   if (is_overruled && (r->remote || !by_copy)) return DW_OK;
-  if (!by_copy && !epoch_is_in_last_term(h->epochs, h->count, start)) return DW_OK;
+  if (!by_copy && !epoch_is_in_last_term(h->epochs, h->count, d.start)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
-  if (!is_overruled && epoch_term(epoch) > epoch_term(start->epoch)) hash128_hex(&r->id, lost->by_successor);
+  if (!is_overruled && epoch_term(missing->history.epoch) > epoch_term(d.start->epoch))
+    hash128_hex(&r->id, lost->by_successor);
   if (!r->remote && !by_copy) {
     hash128_hex(&r->id, lost->doubtful);
     return DW_OK;
   }
-  start = shared ? h->epochs + shared : first_kept_start(h, start, seen);
-  if (start->start.lsn < h->oldest_lsn || erasure_set_find(h->node.given_up, &r->id)) {
-    lost->beyond_log++;
+  const bool is_beyond_log = d.kept->start.lsn < h->oldest_lsn; /* erasures_apply_lost then needs consent itself */
+  lost->beyond_log += is_beyond_log && r->remote;
+  if (is_beyond_log && (r->remote || (h->node.is_follower && !h->node.is_copy && may_have_been_repeated(h, &d))))
     return DW_OK;
-  }
   lost->by_copy |= by_copy;
-  /* Data with a commit from after the erasure may have run beside the history that has the erasure. So may a node that
-   * has served since a start that is dated before the erasure. */
-  const bool may_be_concurrent =
-      !ran_as_copy(h, since, r->recorded_ms) || (h->node.has_served && since->wall_ns / NS_PER_MS < r->recorded_ms);
-  lost->is_disputed |= !r->remote && (is_overruled || may_be_concurrent || began_on_another_copy(h, theirs));
-  return erasure_repair_add(&lost->repair, r, start);
+  lost->is_disputed |= !r->remote && !is_beyond_log && may_belong_to_another_copy(h, missing, &d);
+  return erasure_repair_add(&lost->repair, r, d.kept);
 }
 
 int lost_erasures_at_start(dw_engine *e, const struct buf *missing, struct node_start node,
@@ -255,7 +297,7 @@ int lost_erasures_at_start(dw_engine *e, const struct buf *missing, struct node_
   struct history h = {.node = node};
   int rc = missing->len ? load_history(e, &h) : DW_OK;
   for (size_t i = 0; rc == DW_OK && i < missing->len / sizeof *one; i++)
-    rc = add_if_lost_at_start(e, &h, &one[i].record, &one[i].history, lost);
+    rc = add_if_lost_at_start(e, &h, &one[i], lost);
   free(h.epochs);
   free(h.preceding_ms);
   buf_free(&h.own.bytes);

@@ -153,12 +153,10 @@ static int declare_node(struct cli_call *c) {
   const int code = cli_result(c, cli_request(c->address, COMMAND_MS, "DW.DECLARECOPY", NULL));
   if (code) return code;
   if (is_suspended(c->address))
-    fprintf(stderr, "%s serves no keys for now; %s\n", c->word[0],
-            was_suspended ? "it is applying the erasures that this has confirmed, if any. See its log"
-                          : "its log says why");
+    fprintf(stderr, "%s serves no keys for now; its log says why%s\n", c->word[0],
+            was_suspended ? ". If you have just confirmed an erasure, the node is still applying it" : "");
   else if (was_suspended)
-    fprintf(stderr, "%s serves its keys again. Until it has read its archive, they may include erased ones\n",
-            c->word[0]);
+    fprintf(stderr, "%s serves its keys again. They may include erased ones; see its log\n", c->word[0]);
   return code;
 }
 

@@ -1,6 +1,7 @@
 """Tests that a copy does not trust an archive that has lost objects.   usage: emptied_archives_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan
 
+import contextlib
 import pathlib
 import shutil
 import sys
@@ -10,7 +11,7 @@ import clock
 from markers import archive_flags, await_record, erase
 from nodes import dabbawal
 from processes import await_
-from rollbacks import SECRET, UNREAD, archive_away, await_erased, copy_all, erased_since_the_copy, hide_the_copy, promote, roll_back
+from rollbacks import SECRET, UNREAD, archive_away, await_erased, await_served, copy_all, erased_since_the_copy, hide_the_copy, promote, roll_back
 from s3_mock import Bucket, start_bucket
 from scenes import play, says
 
@@ -36,6 +37,11 @@ def put_back(objects, node):
     await_("the keys", is_acknowledged)
 
 
+def start_another_cluster(node):
+    node.start(*IN_S3).await_archived(node.set("other", "stays"))
+    node.stop()
+
+
 def an_emptied_bucket_does_not_count_as_read(primary, follower):
     start_bucket()
     lost = empty_the_bucket(primary)
@@ -52,8 +58,7 @@ def an_emptied_bucket_does_not_count_as_read(primary, follower):
 
 def another_cluster_in_an_emptied_bucket_does_not_hide_the_loss(node, other):
     start_bucket()
-    other.start(*IN_S3).await_archived(other.set("other", "stays"))
-    other.stop()
+    start_another_cluster(other)
     lost = empty_the_bucket(node)
     other.start()
     await_("the new marker", lambda: "emptied/dabbawal-archive" in Bucket.objects)
@@ -74,26 +79,33 @@ def a_new_follower_does_not_replace_the_archive_that_its_primary_awaits(primary,
     await_erased(follower)
 
 
-@clock.controlled()
-def a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive(node):
-    """No search fails, and the second start is an ordinary one."""
+@contextlib.contextmanager
+def late_record(node):
+    """The node must apply the erasure when its record returns."""
     record = await_record(erased_since_the_copy(node))
     aside = record.rename("record")
-    node.start().restart()
-    await_("the key", lambda: node.ask("GET", "customer") == SECRET)
+    yield
+    await_served(node)
     aside.rename(record)
     await_("the erasure", lambda: clock.skip(10) or node.ask("GET", "customer") is None)
 
 
-def start_another_cluster(node, *flags):
-    node.start(*flags).await_archived(node.set("other", "stays"))
-    node.stop()
+@clock.controlled()
+def a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive(node):
+    with late_record(node), archive_away():
+        says(node.start().ask("GET", "customer"), *UNREAD)
+
+
+@clock.controlled()
+def a_copy_applies_a_late_record_after_an_ordinary_restart(node):
+    with late_record(node):
+        node.start().restart()
 
 
 def a_new_cluster_in_an_emptied_bucket_does_not_hide_the_loss(node, other):
     start_bucket()
     lost = empty_the_bucket(node)
-    start_another_cluster(other, *IN_S3)
+    start_another_cluster(other)
     says(node.start().ask("GET", "customer"), *UNREAD)
     node.await_archived()
     says(node.restart().ask("GET", "customer"), *UNREAD)
@@ -104,7 +116,7 @@ def a_snapshot_that_has_refilled_the_archive_waits_once_it_is_declared(node, oth
     start_bucket()
     lost = empty_the_bucket(node)
     hide_the_copy(node)
-    start_another_cluster(other, *IN_S3)
+    start_another_cluster(other)
     node.start().await_archived()
     node.await_finding("archive-loss")
     dabbawal("declare-copy", node.address)
@@ -133,16 +145,17 @@ def a_base_backup_does_not_hide_that_the_log_is_gone(node):
     says(node.start().ask("GET", "customer"), *UNREAD)
 
 
-def copy_back(node, has_directory):
+def copy_back(node, has_directory, restarts=False):
     """The records of erasures arrive last, and all else at once."""
     erased_since_the_copy(node)
     archive, backup = pathlib.Path("archive"), pathlib.Path("archive").rename("backup")
     if has_directory:
         archive.mkdir()
     says(node.start().ask("GET", "customer"), *UNREAD)
-    node.freeze()
+    pause, resume = (node.kill, node.start) if restarts else (node.freeze, node.thaw)
+    pause()
     shutil.copytree(backup, archive, dirs_exist_ok=True, ignore=shutil.ignore_patterns("erasures"))
-    node.thaw()
+    resume()
     await_("the search", lambda: "the archive has lost objects" in node.log() or node.ask("GET", "customer") == SECRET)
     says(node.ask("GET", "customer"), *UNREAD)
     says(node.restart().ask("GET", "customer"), *UNREAD)
@@ -158,6 +171,19 @@ def a_copy_waits_while_its_archive_is_copied_back(node):
 
 def a_copy_waits_while_its_archive_is_copied_to_a_new_directory(node):
     copy_back(node, has_directory=False)
+
+
+def a_copy_that_restarts_while_its_archive_is_copied_back_waits(node):
+    copy_back(node, has_directory=True, restarts=True)
+
+
+def a_copy_that_restarts_while_its_archive_is_mounted_serves(node):
+    erased_since_the_copy(node)
+    with archive_away():
+        says(node.start().ask("GET", "customer"), *UNREAD)
+        assert pathlib.Path(node.kill().dir, "NOMARKER").exists()
+    await_erased(node.start())
+    assert not pathlib.Path(node.stop().dir, "NOMARKER").exists()
 
 
 @clock.controlled()
@@ -177,7 +203,8 @@ def an_archive_that_is_copied_back_after_the_recovery_causes_no_loss(node):
     assert not list(pathlib.Path("archive").glob("*.loss"))
 
 
-play(an_archive_that_is_copied_back_after_the_recovery_causes_no_loss,
+play(a_copy_that_restarts_while_its_archive_is_copied_back_waits, a_copy_that_restarts_while_its_archive_is_mounted_serves,
+     a_copy_applies_a_late_record_after_an_ordinary_restart, an_archive_that_is_copied_back_after_the_recovery_causes_no_loss,
      an_emptied_bucket_does_not_count_as_read, another_cluster_in_an_emptied_bucket_does_not_hide_the_loss,
      a_new_follower_does_not_replace_the_archive_that_its_primary_awaits, a_copy_applies_a_record_that_returns_after_the_rest_of_its_archive,
      a_new_cluster_in_an_emptied_bucket_does_not_hide_the_loss, a_snapshot_that_has_refilled_the_archive_waits_once_it_is_declared,

@@ -8,28 +8,19 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from markers import archive_flags, await_record, erase, erasures, fill
-from nodes import await_settled, dabbawal
+from nodes import dabbawal
 from processes import await_, eventually
-from rollbacks import (SECRET, archive_away, await_erased, cluster_with_an_erasure, copy_all, damaged_record, delete_disputed, erased_since_the_copy,
-                       hide_the_copy, is_waiting_for_a_lease, older_follower, overrule, promote, roll_back, slow_record, start_all)
+from rollbacks import (DISPUTED, SECRET, archive_away, await_erased, clone_of, confirm_the_dispute, copy_all, damaged_record, delete_disputed, erase_in,
+                       erased_since_the_copy, hide_the_copy, is_waiting_for_a_lease, older_follower, overrule, promote, roll_back, slow_record)
 from scenes import play, says
 
 DAY = 86400
-DISPUTED = "An operator must decide"
 
 
-def clone_of(node, clone):
-    """Nothing tells the clone that it is a copy."""
-    shutil.copytree(node.dir, clone.dir, ignore=shutil.ignore_patterns("PLACE", "*.sock"))
-
-
-def erase_in(clone, clock_error):
-    """Returns the id."""
-    clock.advance(clock_error)
-    fill(clone.start(*archive_flags(clone)))
-    erasure = await_record(erase(clone, "customer")).name
-    clone.kill()
-    clock.advance(-clock_error)
+def erase_with_a_fast_clock(clone):
+    clock.advance(DAY)
+    erasure = erase_in(clone)
+    clock.advance(-DAY)
     return erasure
 
 
@@ -65,7 +56,7 @@ def a_recovered_primary_ignores_its_clone_with_a_fast_clock(node, clone):
     serve_despite_a_damaged_record(stop_with_a_key(node))
     node.freeze()
     clone_of(node, clone)
-    erasure = erase_in(clone, DAY)
+    erasure = erase_with_a_fast_clock(clone)
     node.thaw()
     await_search(node, erasure)
     assert node.call("GET", "customer") == SECRET
@@ -77,7 +68,7 @@ def a_declaration_disputes_the_erasure_of_a_clone_with_a_fast_clock(node, clone)
     """The erasure seems to be newer than the node's last commit, as after a rollback."""
     clone_of(stop_with_a_key(node), clone)
     node.start().freeze()
-    erasure = erase_in(clone, DAY)
+    erasure = erase_with_a_fast_clock(clone)
     node.thaw()
     dabbawal("declare-copy", node.address)
     says(node.ask("GET", "customer") or "", DISPUTED)
@@ -89,7 +80,7 @@ def a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock(node
     clone_of(stop_with_a_key(node), clone)
     damaged = serve_despite_a_damaged_record(node)
     node.freeze()
-    erasure = erase_in(clone, DAY)
+    erasure = erase_with_a_fast_clock(clone)
     node.thaw()
     await_dispute(node)
     damaged.unlink()
@@ -104,7 +95,7 @@ def a_serving_copy_whose_clock_jumps_disputes_the_erasure_of_an_older_clone(node
     node.start()
     await_("the key", lambda: node.ask("GET", "customer") == SECRET)
     node.freeze()
-    erasure = erase_in(clone, 0)
+    erasure = erase_in(clone)
     clock.advance(DAY)
     node.thaw()
     await_dispute(node)
@@ -124,25 +115,6 @@ def a_serving_copy_with_a_slow_clock_disputes_its_own_erasure(node):
     says(node.ask("GET", "customer"), DISPUTED)
     dabbawal("declare-copy", node.address)
     await_erased(node)
-
-
-def confirm_the_dispute(primary, *followers):
-    for node in (primary, *followers):
-        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
-    dabbawal("declare-copy", primary.address)
-    for node in (primary, *followers):
-        await_erased(node)
-        assert node.call("MGET", "customer:new", "other") == ["stays", "stays"]
-
-
-def a_declaration_finds_the_erasure_that_an_election_has_hidden(processes):
-    cluster = cluster_with_an_erasure(processes)
-    for node in cluster.nodes:
-        hide_the_copy(node)
-    await_settled(start_all(cluster.nodes))
-    cluster.call("SET", "customer:new", "stays")
-    says(dabbawal("declare-copy", cluster.primary.address), "serves no keys for now")
-    confirm_the_dispute(cluster.primary, *cluster.followers)
 
 
 def a_declared_start_finds_the_erasure_that_a_promotion_has_hidden(primary, follower):
@@ -167,7 +139,7 @@ def a_declaration_finds_the_erasure_of_a_start_before_a_failover(primary, follow
 def a_declared_start_does_not_apply_the_erasure_of_a_clone_from_before_a_failover(primary, follower, clone):
     clone_of(stop_with_a_key(primary), clone)
     follower.start("--primary", primary.start().listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.set("other", "stays"))
-    erasure = erase_in(clone, 0)
+    erasure = erase_in(clone)
     primary.kill()
     promote(follower)
     dabbawal("declare-copy", follower.stop().dir)
@@ -177,8 +149,8 @@ def a_declared_start_does_not_apply_the_erasure_of_a_clone_from_before_a_failove
 def promote_without_an_erasure(primary, follower):
     """The failover loses the erasure of the prefix `customer`."""
     hide_the_copy(older_follower(primary, follower))
-    promote(follower.start())
-    return follower
+    promote(follower.start("--primary", primary.listen))  # with its archive, it would notice the rollback
+    return follower.restart(*archive_flags(follower))
 
 
 def each_erasure_keeps_only_the_writes_since_it_was_lost(primary, follower):
@@ -207,5 +179,5 @@ play(a_serving_copy_whose_clock_jumps_disputes_the_erasure_of_an_older_clone,
      each_erasure_keeps_only_the_writes_since_it_was_lost, a_seeded_follower_serves_although_a_failover_has_lost_an_erasure,
      a_recovered_primary_ignores_its_clone_with_a_fast_clock, a_declaration_disputes_the_erasure_of_a_clone_with_a_fast_clock,
      a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock, a_serving_copy_with_a_slow_clock_disputes_its_own_erasure,
-     a_declaration_finds_the_erasure_that_an_election_has_hidden, a_declared_start_finds_the_erasure_that_a_promotion_has_hidden,
+     a_declared_start_finds_the_erasure_that_a_promotion_has_hidden,
      a_declaration_finds_the_erasure_of_a_start_before_a_failover, a_declared_start_does_not_apply_the_erasure_of_a_clone_from_before_a_failover)

@@ -16,7 +16,8 @@ from disks import fill as fill_disk
 from markers import archive_flags, await_complete, await_record, erase, erasures, fill, token
 from nodes import Refused, await_settled, dabbawal, faked_clock, patiently, peers, tool
 from processes import await_, eventually
-from rollbacks import (HELD, MARKERS, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, copy_all, delete_disputed, older_follower, overrule, promote, recover_twice, roll_back, start_all)
+from rollbacks import (HELD, MARKERS, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, copy_all, delete_disputed, erase_in_clone,
+                       older_follower, overrule, promote, recover_twice, roll_back, start_all)
 from scenes import play, says
 from shard_cli import LOW, shard
 from shard_cluster import Shards
@@ -196,22 +197,7 @@ def an_erasure_from_before_the_log_does_not_hold_up_later_ones(node):
             erase(node, "trims the log")
             await_complete(node)
     assert node.call("GET", "customer") is None
-    node.await_log("an earlier start has lost 1 erasures")
-
-
-def erase_in_clone(primary, clone, is_detected):
-    """Returns the id. The clone shares the archive of the primary, which is left running."""
-    flags = archive_flags(primary)
-    primary.start(*flags).set("customer", SECRET)
-    primary.freeze()
-    shutil.copytree(primary.dir, clone.dir)
-    primary.thaw()
-    if not is_detected:
-        pathlib.Path(clone.dir, "PLACE").unlink()
-    fill(clone.start(*flags))
-    erasure = erase(clone, "customer")
-    clone.stop()
-    return erasure
+    assert len(erasures(node)) == 3
 
 
 def promote_copy(primary, follower):
@@ -229,7 +215,7 @@ def the_erasure_of_a_known_clone_is_disputed(primary, follower, clone):
 
 
 def an_erasure_that_is_older_than_the_data_is_disputed(primary, follower, clone):
-    erasure = erase_in_clone(primary, clone, is_detected=False)
+    erasure = erase_in_clone(primary, clone)
     follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.status()["commit_lsn"])
     follower.await_lsn("applied_lsn", primary.set("after the erasure", 1))
     promote_copy(primary, follower)
@@ -238,7 +224,7 @@ def an_erasure_that_is_older_than_the_data_is_disputed(primary, follower, clone)
 
 def an_erasure_is_disputed_if_the_age_of_the_data_is_unknown(primary, follower, clone):
     """The follower's log begins after the last commit."""
-    erasure = erase_in_clone(primary, clone, is_detected=False)
+    erasure = erase_in_clone(primary, clone)
     erase(primary, "trims the log")
     await_complete(primary)
     follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.status()["commit_lsn"])
@@ -248,7 +234,7 @@ def an_erasure_is_disputed_if_the_age_of_the_data_is_unknown(primary, follower, 
 
 
 def a_moved_primary_disputes_the_erasure_of_a_clone(primary, clone):
-    erasure = erase_in_clone(primary, clone, is_detected=False)
+    erasure = erase_in_clone(primary, clone)
     primary.set("after the erasure", 1)
     shutil.copytree(primary.stop().dir, "copy")
     shutil.rmtree(primary.dir)
@@ -257,7 +243,7 @@ def a_moved_primary_disputes_the_erasure_of_a_clone(primary, clone):
 
 
 def a_declared_primary_disputes_an_erasure_that_is_older_than_its_data(primary, clone):
-    erasure = erase_in_clone(primary, clone, is_detected=False)
+    erasure = erase_in_clone(primary, clone)
     primary.set("after the erasure", 1)
     dabbawal("declare-copy", primary.stop().dir)
     says(primary.start().ask("GET", "customer") or "", *SUSPENDED)

@@ -17,6 +17,7 @@ MARKERS = Markers()
 SECRET = MARKERS["customer"]
 HELD = token()  # the id of a prepared transaction, if the scene has one
 SUSPENDED = "STALE", "serves no keys for now"
+DISPUTED = "An operator must decide"
 UNREAD = *SUSPENDED, "has not read all erasures in its archive"
 
 
@@ -44,6 +45,10 @@ def await_erased(node, key="customer"):
         assert reply != SECRET, f"{node.name} has served the erased key"
         return reply is None
     await_(f"{node.name} to serve its keys", is_gone)
+
+
+def await_served(node):
+    eventually("the key", lambda: node.ask("GET", "customer"), lambda reply: reply == SECRET)
 
 
 def promote(node):
@@ -148,11 +153,42 @@ def delete_disputed(erasure, primary, *followers):
     primary.await_log(f"delete the object erasures/{erasure}")
     for node in (primary, *followers):
         node.await_finding("keys-suspended")
-        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: "An operator must decide" in str(reply))
+        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
     await_record(erasure).unlink()
     for node in (primary, *followers):
-        eventually("the key", lambda node=node: node.ask("GET", "customer"), lambda reply: reply == SECRET)
+        await_served(node)
     assert erasure not in str(erasures(primary))
+
+
+def confirm_the_dispute(primary, *followers):
+    for node in (primary, *followers):
+        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
+    dabbawal("declare-copy", primary.address)
+    for node in (primary, *followers):
+        await_erased(node)
+        assert node.call("MGET", "customer:new", "other") == ["stays", "stays"]
+
+
+def clone_of(node, clone, is_detected=False):
+    """The node must be stopped or frozen."""
+    shutil.copytree(node.dir, clone.dir, ignore=shutil.ignore_patterns("*.sock", *([] if is_detected else ["PLACE"])))
+
+
+def erase_in(clone):
+    """Returns the id. The clone shares the archive of its original."""
+    fill(clone.start(*archive_flags(clone)))
+    erasure = await_record(erase(clone, "customer")).name
+    clone.kill()
+    return erasure
+
+
+def erase_in_clone(primary, clone, is_detected=False):
+    """Returns the id. The primary is left running."""
+    primary.start(*archive_flags(primary)).set("customer", SECRET)
+    primary.freeze()
+    clone_of(primary, clone, is_detected)
+    primary.thaw()
+    return erase_in(clone)
 
 
 def recover_twice(node):

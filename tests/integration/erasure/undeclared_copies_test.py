@@ -1,0 +1,158 @@
+"""Tests clusters that were rolled back without a declaration.   usage: undeclared_copies_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan
+
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from markers import archive_flags, await_record, erase
+from nodes import await_settled, dabbawal, peers
+from processes import await_, eventually
+from rollbacks import (DISPUTED, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, confirm_the_dispute, copy_all, delete_disputed,
+                       erase_in_clone, erased_since_the_copy, hide_the_copy, older_follower, promote, roll_back, start_all)
+from scenes import play, says
+
+
+def hide_the_rollback(primary, *followers):
+    erased_since_the_copy(primary, *followers)
+    for node in (primary, *followers):
+        hide_the_copy(node)
+
+
+def await_suspension(node):
+    node.await_finding("keys-suspended")
+    says(node.ask("GET", "customer"), *SUSPENDED)
+
+
+def a_follower_that_a_fenced_primary_refuses_serves_no_keys(primary, follower):
+    hide_the_rollback(primary, follower)
+    primary.start().await_log("cannot tell why")
+    await_suspension(follower.start("--primary", primary.listen))
+    primary.stop()
+    says(follower.restart().ask("GET", "customer"), *SUSPENDED)
+    dabbawal("declare-copy", primary.dir)
+    primary.start()
+    await_erased(follower)
+
+
+def a_streaming_follower_serves_no_keys_once_its_primary_is_fenced(primary, follower):
+    """Its promotion and a declaration must not release the keys either."""
+    hide_the_rollback(primary, follower)
+    with archive_away():
+        follower.start().await_lsn("applied_lsn", primary.start().set("customer:new", "stays"))
+    await_suspension(follower)
+    primary.kill()
+    promote(follower)
+    says(follower.ask("GET", "customer"), *SUSPENDED)
+    says(dabbawal("declare-copy", follower.address), "serves no keys for now")
+    says(follower.ask("GET", "customer"), DISPUTED)
+    confirm_the_dispute(follower)
+
+
+def a_follower_with_only_the_first_of_two_erasures_serves_no_keys(primary, follower):
+    flags = archive_flags(primary)
+    primary.start(*flags).await_archived(primary.set("customer", SECRET))
+    copy_all([primary])
+    follower.start("--primary", primary.start().listen)
+    primary.await_followers(1, counting=False)
+    erase(primary, "first")
+    follower.await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    follower.stop()
+    await_record(erase(primary.restart(), "customer"))
+    roll_back([primary])
+    hide_the_copy(primary)
+    primary.start().await_log("cannot tell why")
+    await_suspension(follower.start())
+
+
+def followers_that_have_the_erasure_keep_serving(primary, ahead, behind, rolled_back):
+    """Only the followers have evidence, and one of them lags."""
+    followers = ahead, behind, rolled_back
+    flags = peers(primary, *followers)
+    lsn = primary.start(*flags).set("customer", SECRET)
+    for node in followers:
+        node.start("--primary", primary.listen, *flags).await_lsn("applied_lsn", lsn)
+    shutil.copytree(primary.stop().dir, f"copy-{primary.name}")
+    rolled_back.await_lsn("applied_lsn", primary.start().set("other", "stays"))
+    copy_all([rolled_back])
+    rolled_back.start()
+    primary.await_followers(3)
+    erase(primary, "customer")
+    behind.await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    behind.stop()
+    ahead.await_lsn("applied_lsn", primary.set("later", 1))
+    roll_back([primary, rolled_back])
+    for node in (primary, rolled_back):
+        hide_the_copy(node)
+    primary.start().await_log("this node refuses all reads and writes")
+    await_suspension(rolled_back.start())
+    behind.start().await_log("this node serves no data")
+    primary.kill()
+    promote(ahead)
+    for node in (ahead, behind):
+        assert node.call("GET", "customer") is None and "serves no keys" not in node.log()
+
+
+def an_election_after_a_rollback_disputes_the_erasure(processes):
+    cluster = cluster_with_an_erasure(processes)
+    for node in cluster.nodes:
+        hide_the_copy(node)
+    says(await_settled(start_all(cluster.nodes)).ask("GET", "customer"), *SUSPENDED)
+    cluster.primary.await_log("may have been rolled back")
+    for node in cluster.followers:
+        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
+        node.await_lsn("applied_lsn", cluster.primary.status()["commit_lsn"])
+        node.await_status("its history to be verified", lambda status: not status["history"]["unverified"])  # or all voters would have to answer
+    says(cluster.fail_over().ask("GET", "customer"), *SUSPENDED)
+    cluster.primary.await_log("that another copy of the cluster may have stored")
+    dabbawal("declare-copy", cluster.primary.address)
+    for node in (cluster.primary, *cluster.followers):
+        await_erased(node)
+
+
+def a_promoted_snapshot_disputes_the_erasure_once_its_archive_answers(primary, follower):
+    hide_the_copy(older_follower(primary, follower))
+    with archive_away():
+        promote(follower.start())
+        follower.set("customer:new", "stays")
+    confirm_the_dispute(follower)
+
+
+def clone_beside(primary, follower, clone):
+    """Returns the id of the clone's erasure. Both nodes are running."""
+    erasure = erase_in_clone(primary, clone)
+    follower.start("--primary", primary.listen, *archive_flags(primary)).await_lsn("applied_lsn", primary.status()["commit_lsn"])
+    return erasure
+
+
+def a_promotion_after_a_restart_does_not_apply_the_erasure_of_a_clone(primary, follower, clone):
+    erasure = clone_beside(primary, follower, clone)
+    primary.kill()
+    promote(follower.restart())
+    delete_disputed(erasure, follower)
+
+
+def a_promotion_after_a_restart_ignores_an_erasure_that_is_older_than_the_data(primary, follower, clone):
+    erasure = clone_beside(primary, follower, clone)
+    follower.await_lsn("applied_lsn", primary.set("after the erasure", 1))
+    primary.kill()
+    promote(follower.restart())
+    follower.await_log(f"the archive has the erasure {erasure}")
+    assert follower.call("GET", "customer") == SECRET and "serves no keys" not in follower.log()
+
+
+def an_ordinary_failover_only_reports_an_erasure(primary, follower, clone):
+    """The follower has started after the erasure too, but it has had a primary since."""
+    erasure = clone_beside(primary, follower, clone)
+    await_("an answer from the primary", lambda: follower.status()["staleness_ms"] is not None)
+    primary.kill()
+    promote(follower)
+    follower.await_log(f"the archive has the erasure {erasure}", "erase its keys again")
+    assert follower.call("GET", "customer") == SECRET and "serves no keys" not in follower.log()
+
+
+play(a_follower_that_a_fenced_primary_refuses_serves_no_keys, a_streaming_follower_serves_no_keys_once_its_primary_is_fenced,
+     a_follower_with_only_the_first_of_two_erasures_serves_no_keys, followers_that_have_the_erasure_keep_serving,
+     an_election_after_a_rollback_disputes_the_erasure, a_promoted_snapshot_disputes_the_erasure_once_its_archive_answers,
+     a_promotion_after_a_restart_does_not_apply_the_erasure_of_a_clone, a_promotion_after_a_restart_ignores_an_erasure_that_is_older_than_the_data,
+     an_ordinary_failover_only_reports_an_erasure)
