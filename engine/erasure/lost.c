@@ -116,7 +116,7 @@ static bool is_confirmed(const struct epoch_record *start, struct erasure_eviden
  * may an epoch that it began while it ran, which any follower can cause. */
 void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, size_t count, uint64_t node_id,
                              bool trusted, struct erasure_evidence seen, const struct epoch_hashes *follower) {
-  char why[340];
+  char why[400];
   const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
   const size_t shared = shared_epoch_count(epochs, count, follower);
   if (!start || shared == count || !epoch_is_in_last_term(epochs, count, start)) return;
@@ -133,8 +133,9 @@ void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, si
   }
   snprintf(why, sizeof why,
            "it was started from older data, and lacks an erasure that node %" PRIu64
-           " has. Stop this node, promote that one, and rejoin this node as its follower. If that node belongs to a "
-           "copy of this cluster, stop both and run 'dabbawal declare-copy DIR' on this one instead",
+           " has. Stop this node and each follower with suspended keys, promote that node (with --force if too few "
+           "remain), and rejoin the others. If that node belongs to a copy of this cluster, stop both and run "
+           "'dabbawal declare-copy DIR' on this one instead",
            node_id);
   withhold_begin_for_follower(e, seen.reached.lsn, why);
 }
@@ -234,14 +235,14 @@ static const struct epoch_record *latest_start(const struct erasure_repair *lost
   return latest;
 }
 
-/* Returns DW_CONFLICT if an erasure that the operator has not confirmed would have any effect on keys. A linked one may
- * cover keys of other clusters. */
+/* Returns DW_CONFLICT if an erasure that the operator has not confirmed would have any effect on keys. With links, it
+ * may cover keys of other clusters. */
 static int check_consent(struct cleanup *c, const struct erasure_set *may_keep_all) {
   bool has_unconfirmed = false;
   for (size_t i = 0; i < erasure_set_count(c->set); i++) {
     const struct erasure *r = erasure_set_at(c->set, i);
     if (erasure_set_find(may_keep_all, &r->id)) continue;
-    if (r->linked) return DW_CONFLICT;
+    if (r->linked || engine_features(c->e) & BLOCK_FEATURE_MULTI_PRIMARY) return DW_CONFLICT;
     has_unconfirmed = true;
   }
   return has_unconfirmed ? cleanup_check_no_keys(c) : DW_OK;

@@ -172,7 +172,6 @@ int dw_declare_copy(dw_engine *e) {
   if (e->read_only) return dw_fail(DW_READ_ONLY, "nothing was done: this engine was opened read-only");
   const unsigned call = engine_call_begin(e);
   const bool was_suspended = withhold_is_suspended(e); /* only then does the operator overrule a suspension */
-  const bool searches = !was_suspended || withhold_is_inherited(e);
   int rc = history_suspect(e);
   engine_lock(e);
   const bool writes = is_primary(e) && !e->tenure.fenced;
@@ -180,7 +179,7 @@ int dw_declare_copy(dw_engine *e) {
   if (rc == DW_OK && writes) rc = engine_begin_after_gap(e);
   const struct dw_message why = dw_error_keep();
   if (rc == DW_OK && writes) e->history.declared_epoch = history_gap_epoch(e);
-  if (searches) engine_check_copy(e); /* first, because the new gap may reveal an erasure */
+  engine_check_copy(e); /* first, because the new gap may reveal an erasure */
   if (rc == DW_OK && writes && was_suspended) withhold_overrule(e);
   engine_call_end(e, call);
   return dw_fail_again(rc, &why);

@@ -15,9 +15,8 @@
 
 static const struct suspension NOT_SUSPENDED = {0};
 static const struct suspension UNREAD = {
-    "it runs on a copy, and has not read all erasures in its archive. Repair the archive; this node's log says how. To "
-    "serve "
-    "keys that may have been erased instead, run 'dabbawal declare-copy HOST:PORT' on the primary",
+    "it runs on a copy, and has not read all erasures in its archive. Repair the archive; this node's log says how. "
+    "To serve keys that may have been erased instead, run 'dabbawal declare-copy HOST:PORT' on the primary",
     CAUSE_UNREAD_ARCHIVE, true};
 static const struct suspension STILL_LACKING = {
     "it lacked an erasure before its restart, and has not read all erasures in its archive since. Repair the archive. "
@@ -75,9 +74,9 @@ static void update_suspension(dw_engine *e) {
 static void advise_if_left_suspended(dw_engine *e) {
   if (e->tenure.upstream_cause && !e->tenure.own_suspension.cause)
     engine_log(e, DW_LOG_ERROR,
-               "this primary may have erased keys: the node that it followed may lack an erasure that this node has "
-               "not applied. Switch over to a node that has the cluster's --archive. Or run 'dabbawal declare-copy "
-               "HOST:PORT' on this node to serve the keys, and erase them again");
+               "this primary may have erased keys: its data may lack an erasure. Unless its archive names that "
+               "erasure in a moment, switch over to a node that has the cluster's --archive. Or run 'dabbawal "
+               "declare-copy HOST:PORT' on this node to serve the keys, and erase them again");
 }
 
 static struct suspension own_suspension(dw_engine *e) {
@@ -109,7 +108,7 @@ static void set_own_suspension(dw_engine *e, struct suspension own, enum suspens
 
 static void await_archive(dw_engine *e) {
   struct suspension own = own_suspension(e);
-  if (!own.cause) own = load_cause(e, OWN_FILE) == CAUSE_MISSING_ERASURE ? STILL_LACKING : UNREAD;
+  if (!own.cause) own = withhold_has_lacked(e) ? STILL_LACKING : UNREAD;
   set_own_suspension(e, own, own.cause);
 }
 
@@ -130,8 +129,7 @@ void withhold_suspend(dw_engine *e, const char *why) {
 void withhold_resume(dw_engine *e, bool has_found_all) {
   const struct suspension own = own_suspension(e), next = has_found_all ? NOT_SUSPENDED : UNREAD;
   const bool has_ended = has_found_all || (own.cause && !own.awaits_archive);
-  const bool has_lacked = load_cause(e, OWN_FILE) == CAUSE_MISSING_ERASURE;
-  const bool may_lack = withhold_lsn(e) || (has_ended && has_lacked && dw_sync(e, NULL) != DW_OK);
+  const bool may_lack = withhold_lsn(e) || (has_ended && withhold_has_lacked(e) && dw_sync(e, NULL) != DW_OK);
   if (has_found_all && is_primary(e) && inherited_cause(e) == CAUSE_UNREAD_ARCHIVE) withhold_end_upstream(e);
   pthread_mutex_lock(&e->node_mu);
   if (has_ended)
@@ -164,6 +162,10 @@ bool withhold_is_unchecked(dw_engine *e) {
   return load_cause(e, OWN_FILE) != CAUSE_NONE;
 }
 
+bool withhold_has_lacked(dw_engine *e) {
+  return load_cause(e, OWN_FILE) == CAUSE_MISSING_ERASURE;
+}
+
 void suspension_end_withholding(dw_engine *e) {
   if (!own_suspension(e).cause) save_cause(e, OWN_FILE, CAUSE_NONE, true);
   engine_lock(e);
@@ -177,18 +179,33 @@ bool withhold_is_inherited(dw_engine *e) {
   return inherited_cause(e) != CAUSE_NONE;
 }
 
+bool withhold_may_lack_erasure(dw_engine *e) {
+  return inherited_cause(e) == CAUSE_MISSING_ERASURE;
+}
+
+/* Requires the engine's mutex. Returns the cause before. */
+static enum suspension_cause add_upstream_cause(dw_engine *e, enum suspension_cause cause, uint64_t resumed_ns) {
+  const enum suspension_cause before = e->tenure.upstream_cause;
+  e->tenure.upstream_cause = worse(before, cause);
+  e->tenure.upstream_resumed_ns = greatest(e->tenure.upstream_resumed_ns, resumed_ns);
+  e->tenure.upstream_resumed_lsn = UINT64_MAX;
+  update_suspension(e);
+  return before;
+}
+
+void withhold_suspect_rollback(dw_engine *e) {
+  engine_lock(e);
+  add_upstream_cause(e, CAUSE_MISSING_ERASURE, UINT64_MAX);
+  engine_unlock(e);
+  save_cause(e, UPSTREAM_FILE, CAUSE_MISSING_ERASURE, true);
+}
+
 /* The suspension lasts until this follower has applied what the primary has committed at `resumed_ns` or later. It
  * keeps its worst cause. Returns false on a primary. */
 static bool inherit(dw_engine *e, enum suspension_cause cause, uint64_t resumed_ns) {
   engine_lock(e);
-  const enum suspension_cause before = e->tenure.upstream_cause;
   const bool follows = !is_primary(e);
-  if (follows) {
-    e->tenure.upstream_cause = worse(before, cause);
-    e->tenure.upstream_resumed_ns = greatest(e->tenure.upstream_resumed_ns, resumed_ns);
-    e->tenure.upstream_resumed_lsn = UINT64_MAX;
-    update_suspension(e);
-  }
+  const enum suspension_cause before = follows ? add_upstream_cause(e, cause, resumed_ns) : CAUSE_NONE;
   engine_unlock(e);
   if (follows) save_cause(e, UPSTREAM_FILE, worse(before, cause), cause > before);
   return follows;
@@ -252,9 +269,7 @@ int suspension_open(dw_engine *e) {
   if (!exists) return rc;
   const enum suspension_cause cause = load_cause(e, UPSTREAM_FILE);
   engine_lock(e);
-  e->tenure.upstream_cause = worse(cause, CAUSE_UNREAD_ARCHIVE);
-  e->tenure.upstream_resumed_ns = e->tenure.upstream_resumed_lsn = UINT64_MAX;
-  update_suspension(e);
+  add_upstream_cause(e, worse(cause, CAUSE_UNREAD_ARCHIVE), UINT64_MAX);
   engine_unlock(e);
   if (is_primary(e)) withhold_note_own_epoch(e);
   return rc;

@@ -55,6 +55,7 @@ void withhold_resume(dw_engine *, bool has_found_all);
 void withhold_overrule(dw_engine *);
 void withhold_note_copy(dw_engine *);    /* this node has begun an epoch on a copy */
 bool withhold_is_unchecked(dw_engine *); /* true if DIR/UNCHECKED exists; reads that file */
+bool withhold_has_lacked(dw_engine *);   /* true if that file says that an erasure was missing */
 bool withhold_is_suspended(const dw_engine *);
 enum suspension_cause withhold_cause(dw_engine *); /* for followers, so withheld data counts too */
 bool withhold_is_inherited(dw_engine *); /* true if an upstream node's suspension still applies to this node */
@@ -77,7 +78,11 @@ int withhold_check_read(const dw_engine *, uint8_t ns);
  * archive if no erasure was missing. DIR/SUSPENDED keeps this state over a restart, so a call blocks if it changes it.
  */
 void withhold_note_upstream(dw_engine *, enum suspension_cause);
-void withhold_note_own_epoch(dw_engine *); /* this node has begun an epoch */
+/* Suspends the keys in the same way, also on a primary, for an erasure that the node's history does not show as lost.
+ */
+void withhold_suspect_rollback(dw_engine *);
+bool withhold_may_lack_erasure(dw_engine *); /* true if such a suspension applies, with CAUSE_MISSING_ERASURE */
+void withhold_note_own_epoch(dw_engine *);   /* this node has begun an epoch */
 void withhold_end_upstream(dw_engine *);
 /* Reports that this follower streams from a primary that had this commit LSN at that monotonic time or later. */
 void withhold_note_primary(dw_engine *, dw_lsn commit_lsn, uint64_t as_of_ns);

@@ -95,10 +95,9 @@ static void log_question(struct erasure_check *c, const struct erasure *r) {
   if (erasure_set_find(&c->skipped, &r->id))
     engine_log(c->engine, DW_LOG_ERROR,
                "this node lacks an archived erasure that was requested at %s, and its log does not show which of its "
-               "keys were written since. "
-               "If a copy for tests has stored it, delete the object erasures/%s. Otherwise stop the clients, run "
-               "'dabbawal declare-copy "
-               "HOST:PORT' on this node to keep all of those keys, and erase them again",
+               "keys were written since. If a copy for tests has stored it, delete the object erasures/%s. Otherwise "
+               "stop the clients, run 'dabbawal declare-copy HOST:PORT' on this node to keep all of those keys, and "
+               "erase them again",
                requested.text, id);
   else
     engine_log(c->engine, DW_LOG_ERROR,
@@ -172,17 +171,14 @@ static bool awaits_operator(struct erasure_check *c, const struct lost_at_start 
   return true;
 }
 
-/* The gap tells the followers and every later primary, and it turns the erasure into a disputed one. */
-static void dispute_failover(struct erasure_check *c, const struct lost_at_start *lost) {
-  dw_engine *e = c->engine;
-  suspend_for_erasure(c, DISPUTED, false);
-  if (!engine_is_primary(e)) return;
-  (void)history_suspect(e); /* in case it fails before the gap; the mark holds even without its file */
-  if (engine_begin_after_gap(e) == DW_OK)
-    engine_log(e, DW_LOG_WARN,
-               "this node has become the primary with data from before the archived erasure %s. All nodes may have "
-               "been rolled back, so the cluster now counts as started from a copy",
-               lost->by_failover);
+/* The suspension outlasts restarts and failovers, and makes each primary dispute the erasure. */
+static void suspect_rollback(struct erasure_check *c, const struct lost_at_start *lost) {
+  c->has_found_erasure = true;
+  withhold_suspect_rollback(c->engine);
+  engine_log(c->engine, DW_LOG_WARN,
+             "this node becomes the primary with data from before the archived erasure %s, so it may have been rolled "
+             "back. If another node has that erasure, stop the nodes that lack it, and promote that one instead",
+             lost->by_failover);
 }
 
 /* Returns true if nothing is left to do. */
@@ -216,14 +212,15 @@ static bool has_found_all(struct erasure_check *c) {
 
 /* A promotion clears the marks of a copy only after it has logged its epoch, so they are read before the role. */
 static struct node_start describe_start(struct erasure_check *c, bool is_candidate) {
-  const bool is_copy = is_candidate || history_unverified(c->engine), is_cold = c->is_cold;
+  const bool is_copy = is_candidate || history_unverified(c->engine), is_promoting = c->is_promoting;
   const bool is_primary = engine_is_primary(c->engine);
   if (is_primary && !c->first_epoch) c->first_epoch = current_epoch(c->engine);
   return (struct node_start){.opened_epoch = c->opened_epoch,
                              .first_epoch = c->first_epoch,
                              .is_follower = !is_primary,
                              .is_copy = is_copy && !is_primary,
-                             .is_cold = is_cold && (is_primary || !c->first_epoch),
+                             .may_lack_erasure = withhold_may_lack_erasure(c->engine),
+                             .is_cold = c->is_cold && (is_primary || is_promoting),
                              .has_served = c->has_served,
                              .disputed = &c->asked};
 }
@@ -240,17 +237,18 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   const bool may_hide_dispute = c->is_incomplete && erasure_set_count(&c->asked); /* its record may be damaged */
   if (lost_erasures_at_start(e, &c->missing, start, &lost) || (may_hide_dispute && !lost_count(&lost))) {
     again_ns = RETRY_NS;
-  } else if (lost.may_be_rollback) {
-    dispute_failover(c, &lost);
-    again_ns = POLL_NS;
+  } else if (lost.may_be_rollback && !start.may_lack_erasure) {
+    suspect_rollback(c, &lost);
+    again_ns = 1;
   } else if (!lost_count(&lost) && (c->missing.len || c->has_found_erasure) && withhold_is_suspended(e) &&
              may_be_unapplied(c)) {
     again_ns = POLL_NS;
   } else if (is_primary) {
     again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
     /* An archive that has never shown an erasure may not be the one that the former upstream node has searched. */
-    if (has_found_all(c) && c->has_found_erasure && !lost.beyond_log && !lost.doubtful[0]) withhold_end_upstream(e);
-  } else if (lost.by_copy) { /* any later erasure ends this too, because it trims the log */
+    if (!again_ns && has_found_all(c) && c->has_found_erasure && !lost.beyond_log && !lost.doubtful[0])
+      withhold_end_upstream(e);
+  } else if (lost.by_copy) { /* unless it is a copy, any later erasure ends this too, because it trims the log */
     if (!awaits_operator(c, &lost, start.is_copy)) suspend_for_erasure(c, APPLYING, false);
     again_ns = RETRY_NS;
   } else if (lost.doubtful[0] && c->was_unverified && has_found_all(c)) {
@@ -263,6 +261,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   erasure_repair_free(&lost.repair);
   if (again_ns) return again_ns;
   if (has_found_all(c)) c->checks_opening = c->was_unverified = false;
+  if (has_found_all(c) && is_primary) c->is_cold = false;
   buf_free(&c->asked.bytes);
   buf_free(&c->skipped.bytes);
   if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
@@ -429,16 +428,23 @@ static void run(void *arg) {
 
 /* ---- requests -------------------------------------------------------------------------------------- */
 
+/* Returns 0 on a follower. The first term counts as 1. */
+static uint64_t own_term(dw_engine *e) {
+  return engine_is_primary(e) ? epoch_term(current_epoch(e)) + 1 : 0;
+}
+
 /* The caller holds mu. */
 static void request_if_due(struct erasure_check *c, bool is_due) {
   const uint64_t gap_epoch = history_gap_epoch(c->engine);
   /* An empty node learns that its source is a copy before it has any data to judge. */
   const bool is_unverified = history_unverified(c->engine) && current_epoch(c->engine);
-  if (is_due || gap_epoch != c->gap_epoch || (is_unverified && !c->is_unverified)) {
+  const uint64_t term = own_term(c->engine);
+  if (is_due || gap_epoch != c->gap_epoch || (term && term != c->term) || (is_unverified && !c->is_unverified)) {
     c->requested++;
     service_wake(&c->thread);
   }
   c->gap_epoch = gap_epoch;
+  c->term = term;
   c->is_unverified = is_unverified;
 }
 
@@ -469,8 +475,12 @@ void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bu
   if (bucket) bucket->marker_absence = c->saved_absence = loss_load_marker_absence(e);
   c->has_used_archive = bucket && !is_new_archive(e);
   const uint64_t opened_epoch = erasures_opened_epoch(e); /* an election may have ended since then */
-  if (engine_is_primary(e) && epoch_term(opened_epoch) == epoch_term(current_epoch(e)))
+  if (own_term(e) == epoch_term(opened_epoch) + 1) {
     c->opened_epoch = c->first_epoch = opened_epoch;
+    c->term = epoch_term(opened_epoch) + 1;
+  }
+  c->is_cold = !c->opened_epoch; /* for a promotion that has begun before this service */
+  c->has_found_erasure = bucket && withhold_has_lacked(e) && withhold_may_lack_erasure(e);
   c->checks_opening = c->opened_epoch && engine_epochs(e, NULL, 0) > 1;
   service_init(&c->thread, engine_env(e));
   pthread_mutex_init(&c->mu, NULL);
@@ -512,17 +522,18 @@ void erasure_check_running_copy(struct erasure_check *c) {
 void erasure_check_before_promotion(struct erasure_check *c, dw_history_gap gap) {
   c->is_candidate = gap == DW_GAP_COPY;
   c->is_cold = !history_has_had_primary(c->engine);
+  c->is_promoting = true;
   await_search(c, gap == DW_GAP_COPY || c->is_cold, FIRST_ANSWER_NS, gap == DW_GAP_COPY);
 }
 
 void erasure_check_after_promotion(struct erasure_check *c) {
-  const bool is_primary = engine_is_primary(c->engine), was_copy = c->is_candidate;
   pthread_mutex_lock(&c->mu);
-  if (was_copy) c->gap_epoch = history_gap_epoch(c->engine); /* this gap has had its search */
-  c->is_candidate = false;
-  if (!is_primary) c->is_cold = false;
-  /* The upstream node of a suspended copy may have found a newer erasure. */
-  request_if_due(c, (is_primary && !was_copy) || withhold_is_suspended(c->engine));
+  if (c->is_candidate) { /* this gap and this term have had their search */
+    c->gap_epoch = history_gap_epoch(c->engine);
+    c->term = own_term(c->engine);
+  }
+  c->is_candidate = c->is_promoting = false;
+  request_if_due(c, withhold_is_suspended(c->engine)); /* its upstream node may have found a newer erasure */
   pthread_mutex_unlock(&c->mu);
   service_wake(&c->thread);
 }

@@ -22,6 +22,7 @@ struct erasure_check {
   struct bucket *bucket;
   struct service thread;
   atomic_bool is_opening;          /* the engine has no users yet */
+  atomic_bool is_promoting;        /* a promotion is running */
   atomic_bool is_candidate;        /* a promotion with a copy's gap is running */
   atomic_bool has_served, is_cold; /* as in struct node_start */
 
@@ -49,7 +50,8 @@ struct erasure_check {
   uint64_t requested, tried; /* count the requests for a search */
   enum erasure_check_phase phase;
   uint64_t asked_ns;  /* when the last search began */
-  uint64_t gap_epoch; /* this and the next one are as at the last request */
+  uint64_t gap_epoch; /* this and the next two are as at the last request */
+  uint64_t term;
   bool is_unverified;
   bool has_failed; /* the last attempt has not read all records, or has not dealt with them */
 };

@@ -12,7 +12,10 @@
 #include "replication/server/resp/client/call.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
+
+#define STATUS_MS 5000u
 
 int cli_request(const char *address, unsigned timeout_ms, const char *request, struct buf *reply) {
   struct buf ignored = {0};
@@ -28,6 +31,14 @@ int cli_request_json(const char *address, unsigned timeout_ms, const char *reque
   *value = rc ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
   buf_free(&reply);
   return rc;
+}
+
+bool cli_is_suspended(const char *address) {
+  cJSON *status = NULL;
+  (void)cli_request_json(address, STATUS_MS, "DW.STATUS", &status);
+  const bool is = field_find(status, "problems", "problem", "keys-suspended") != NULL;
+  cJSON_Delete(status);
+  return is;
 }
 
 int cli_queue(struct resp_client *client, size_t argc, const void *const *argv, const size_t *argl) {

@@ -18,6 +18,9 @@ struct resp_parser;
 int cli_request(const char *address, unsigned timeout_ms, const char *request, struct buf *reply);
 /* The caller deletes *value. It is NULL after an error, and also if the reply is not JSON. */
 int cli_request_json(const char *address, unsigned timeout_ms, const char *request, cJSON **value);
+/* Returns true if the node reports suspended keys. The user may lack the permission to ask, so a failure gives false.
+ */
+bool cli_is_suspended(const char *address);
 int cli_queue(struct resp_client *, size_t argc, const void *const *argv, const size_t *argl);
 /* Puts a command's name and one argument in front of the last RESP command in `out`, which begins at `at`. */
 int cli_wrap_command(struct buf *out, size_t at, const char *name, const void *argument, size_t bytes);

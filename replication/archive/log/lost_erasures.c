@@ -118,12 +118,12 @@ struct history {
   dw_lsn oldest_lsn; /* the log has the commits after it */
 };
 
-static void assume_promotion(dw_engine *e, struct history *h, struct wal_pos applied) {
+static void assume_promotion(dw_engine *e, struct history *h, struct wal_pos start) {
   const uint64_t epoch = epoch_next_term(h->epochs[h->count - 1].epoch, 0);
   h->epochs[h->count++] = (struct epoch_record){.epoch = epoch,
                                                 .wall_ns = env_wall_ns(engine_env(e)),
                                                 .reason = EPOCH_PROMOTED,
-                                                .start = applied,
+                                                .start = start,
                                                 .gap = h->node.is_copy ? DW_GAP_COPY : DW_GAP_NONE};
   if (!h->node.first_epoch) h->node.first_epoch = epoch;
 }
@@ -138,7 +138,8 @@ static int load_history(dw_engine *e, struct history *h) {
   if (!h->epochs || !h->preceding_ms) return dw_fail_nomem((cap + 1) * sizeof *h->epochs);
   h->count = least(cap, engine_epochs(e, h->epochs, cap));
   if (!h->count) return dw_fail(DW_STALE, "this node has no data yet");
-  if (h->node.is_follower && (h->node.is_copy || h->node.is_cold)) assume_promotion(e, h, positions.applied);
+  if (h->node.is_follower && (h->node.is_copy || h->node.is_cold))
+    assume_promotion(e, h, h->node.is_copy ? positions.applied : positions.tail);
   int rc = DW_OK;
   /* An operator who opens a declared copy as the primary vouches for data whose age the log no longer shows. */
   const uint64_t declared_epoch = history_opened_declared(e) ? h->node.opened_epoch : 0;
@@ -177,11 +178,12 @@ static bool is_failover(const struct epoch_record *epoch) {
 }
 
 /* Searches backwards for a start that may have left the erasure's history, whatever the clocks say: that of a copy, or
- * one inside the erasure's epoch. It stops at a failover, and where the log begins. */
+ * one inside the erasure's epoch that the log still has. It stops at a failover. */
 static const struct epoch_record *find_fork(const struct history *h, const struct epoch_record *at, dw_point erasure) {
-  for (; at > h->epochs && at->start.lsn >= h->oldest_lsn && !is_failover(at); at--) {
+  for (; at > h->epochs && !is_failover(at); at--) {
     if (erasure.epoch && epoch_term(erasure.epoch) < epoch_term(at[-1].epoch)) break;
-    if (at->start.lsn < erasure.lsn && (at->gap == DW_GAP_COPY || at[-1].epoch == erasure.epoch)) return at;
+    const bool is_inside = at[-1].epoch == erasure.epoch && at->start.lsn >= h->oldest_lsn;
+    if (at->start.lsn < erasure.lsn && (at->gap == DW_GAP_COPY || is_inside)) return at;
   }
   return NULL;
 }
@@ -198,7 +200,9 @@ static bool has_failed_over(const struct history *h, const struct epoch_record *
 static const struct epoch_record *first_kept_start(const struct history *h, const struct epoch_record *start,
                                                    struct erasure_evidence seen) {
   const struct epoch_record *fork;
-  while (start->wall_ns / 1000000u < seen.recorded_ms && (fork = find_fork(h, start - 1, seen.reached))) start = fork;
+  while (start->wall_ns / 1000000u < seen.recorded_ms && (fork = find_fork(h, start - 1, seen.reached)) &&
+         fork->start.lsn >= h->oldest_lsn)
+    start = fork;
   return start;
 }
 
@@ -216,7 +220,8 @@ struct divergence {
 };
 
 /* A fork that seems older than the erasure may have had a slow clock, or its original may have gone on. An operator
- * decides that, by declaring a copy. The writes since the fork stay in either case. */
+ * decides that, by declaring a copy. The writes since the fork stay in either case. If the record shows the fork, this
+ * sets d->kept even if it returns false. */
 static bool find_divergence(dw_engine *e, const struct history *h, const struct missing_erasure *missing,
                             struct divergence *d) {
   const struct erasure *r = &missing->record;
@@ -225,6 +230,7 @@ static bool find_divergence(dw_engine *e, const struct history *h, const struct 
     return false; /* that history has branched off after the last start, whatever the clocks say */
   struct erasure_evidence seen = erasure_evidence_of(e, (dw_point){missing->history.epoch, r->recorded_lsn},
                                                      r->recorded_ms, age_ms_of(e, &h->node, r));
+  d->kept = shared ? h->epochs + shared : NULL;
   d->is_before_uptime = seen.later_epoch != 0;
   if (seen.later_epoch) seen.later_epoch = h->node.first_epoch; /* a follower's start begins no epoch */
   const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
@@ -234,7 +240,7 @@ static bool find_divergence(dw_engine *e, const struct history *h, const struct 
   if (!d->start) return false;
   d->since = by_time ? by_time : d->start + 1;
   if (d->since < h->epochs + shared) d->since = h->epochs + shared;
-  d->kept = shared ? h->epochs + shared : first_kept_start(h, d->start, seen);
+  if (!shared) d->kept = first_kept_start(h, d->start, seen);
   return true;
 }
 
@@ -257,38 +263,47 @@ static void note_failover(const struct history *h, const struct erasure *r, cons
   lost->may_be_rollback |= commit_ms <= r->recorded_ms || commit_ms == UINT64_MAX;
 }
 
-/* A primary without an archive can only erase the keys again, and a follower may be unable to compare the records. */
-static bool may_have_been_repeated(const struct history *h, const struct divergence *d) {
-  for (size_t i = 0; i < erasure_set_count(&h->own); i++) {
-    const struct erasure *own = erasure_set_at(&h->own, i);
-    if (own->recorded_lsn > d->kept->start.lsn && !erasure_id_is_special(&own->id)) return true;
-  }
-  return false;
+/* A primary disputes an erasure that a rollback may have lost, whatever the clocks and later failovers say, if it has
+ * another sign of that: its keys are suspended for such an erasure, or a clock is wrong and it has run on a copy. */
+static bool is_suspicious(dw_engine *e, const struct history *h, const struct erasure *r,
+                          const struct epoch_record *fork) {
+  if (h->node.is_follower || r->remote || !fork || fork->start.lsn >= r->recorded_lsn) return false;
+  return h->node.may_lack_erasure || erasure_set_find(h->node.disputed, &r->id) ||
+         (erasure_age_ms(e, r->recorded_ms) == UINT64_MAX && ran_as_copy(h, fork, UINT64_MAX));
+}
+
+/* If the log begins after the start, a follower leaves the erasure to its primary, and erasures_apply_lost needs the
+ * operator's consent anyway. */
+static int add_to_repair(const struct history *h, const struct erasure *r, const struct epoch_record *start,
+                         bool by_copy, bool is_disputed, struct lost_at_start *lost) {
+  const bool is_beyond_log = start->start.lsn < h->oldest_lsn;
+  lost->beyond_log += is_beyond_log && r->remote;
+  if (is_beyond_log && (r->remote || (h->node.is_follower && !h->node.is_copy))) return DW_OK;
+  lost->by_copy |= by_copy;
+  lost->is_disputed |= is_disputed && !is_beyond_log;
+  return erasure_repair_add(&lost->repair, r, start);
 }
 
 static int add_if_lost_at_start(dw_engine *e, const struct history *h, const struct missing_erasure *missing,
                                 struct lost_at_start *lost) {
   const struct erasure *r = &missing->record;
-  struct divergence d;
-  if (!find_divergence(e, h, missing, &d) || is_covered(&h->own, r)) return DW_OK;
-  const bool by_copy = ran_as_copy(h, d.since, UINT64_MAX), is_overruled = has_failed_over(h, d.since);
+  struct divergence d = {0};
+  const bool is_found = find_divergence(e, h, missing, &d);
+  if (!d.kept || is_covered(&h->own, r)) return DW_OK;
+  const bool by_copy = is_found && ran_as_copy(h, d.since, UINT64_MAX);
+  if (!by_copy && is_suspicious(e, h, r, d.kept)) return add_to_repair(h, r, d.kept, true, true, lost);
+  if (!is_found) return DW_OK;
+  const bool is_overruled = has_failed_over(h, d.since);
   if (is_overruled && !r->remote && !by_copy) note_failover(h, r, &d, lost);
   if (is_overruled && (r->remote || !by_copy)) return DW_OK;
   if (!by_copy && !epoch_is_in_last_term(h->epochs, h->count, d.start)) return DW_OK;
   lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
   if (!is_overruled && epoch_term(missing->history.epoch) > epoch_term(d.start->epoch))
     hash128_hex(&r->id, lost->by_successor);
-  if (!r->remote && !by_copy) {
-    hash128_hex(&r->id, lost->doubtful);
-    return DW_OK;
-  }
-  const bool is_beyond_log = d.kept->start.lsn < h->oldest_lsn; /* erasures_apply_lost then needs consent itself */
-  lost->beyond_log += is_beyond_log && r->remote;
-  if (is_beyond_log && (r->remote || (h->node.is_follower && !h->node.is_copy && may_have_been_repeated(h, &d))))
-    return DW_OK;
-  lost->by_copy |= by_copy;
-  lost->is_disputed |= !r->remote && !is_beyond_log && may_belong_to_another_copy(h, missing, &d);
-  return erasure_repair_add(&lost->repair, r, d.kept);
+  if (r->remote || by_copy)
+    return add_to_repair(h, r, d.kept, by_copy, !r->remote && may_belong_to_another_copy(h, missing, &d), lost);
+  hash128_hex(&r->id, lost->doubtful);
+  return DW_OK;
 }
 
 int lost_erasures_at_start(dw_engine *e, const struct buf *missing, struct node_start node,

@@ -31,7 +31,8 @@ struct node_start {
   uint64_t opened_epoch; /* the one in which it was opened as the primary, or 0 */
   uint64_t first_epoch;  /* the first one in which it has been the primary since it was opened, or 0 */
   bool is_follower;
-  bool is_copy; /* judge this follower as if its applied data were now promoted with a copy's gap */
+  bool is_copy;          /* judge this follower as if its applied data were now promoted with a copy's gap */
+  bool may_lack_erasure; /* as withhold_may_lack_erasure says */
   bool is_cold; /* it had had no primary since its start when its promotion began, which may still be running */
   /* It has served its keys before a search. A record that is dated after its start may then be a new one of another
    * copy, and need not mean that this node's clock was slow. */
@@ -46,13 +47,12 @@ struct lost_at_start {
   size_t beyond_log; /* counts others from linked clusters, which are left to the links because the log lacks their
                         start */
   bool by_copy;      /* a copy has lost one. The others belong to linked clusters, which send them again */
-  bool is_disputed;  /* one in `repair` may belong to another copy, although this node knows that it is a copy */
+  bool is_disputed;  /* one in `repair` may belong to another copy */
   /* The id of one that another running copy of the cluster may have stored, because this node does not know that it was
    * started from a copy; or "". It is not in `repair`. */
   char doubtful[DW_ERASURE_ID_BYTES];
   char by_successor[DW_ERASURE_ID_BYTES]; /* the id of one that a later primary has recorded, or "" */
-  char by_failover[DW_ERASURE_ID_BYTES];  /* the id of one that the last failover has lost, or "". It is not in `repair`
-                                           */
+  char by_failover[DW_ERASURE_ID_BYTES];  /* the id of one that the last failover has lost, or "" */
   bool may_be_rollback; /* that failover was this node's cold promotion, and its data is older than such an erasure */
 };
 /* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a

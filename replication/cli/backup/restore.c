@@ -138,25 +138,17 @@ static int declare_directory(const char *dir) {
   return rc ? cli_fail("declare-copy", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
-/* A user who may declare a copy may lack the permission to read the status, so a failure is not an error. */
-static bool is_suspended(const char *address) {
-  cJSON *status = NULL;
-  (void)cli_request_json(address, COMMAND_MS, "DW.STATUS", &status);
-  const bool is = field_find(status, "problems", "problem", "keys-suspended") != NULL;
-  cJSON_Delete(status);
-  return is;
-}
-
 static int declare_node(struct cli_call *c) {
   if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
-  const bool was_suspended = is_suspended(c->address);
+  const bool was_suspended = cli_is_suspended(c->address);
   const int code = cli_result(c, cli_request(c->address, COMMAND_MS, "DW.DECLARECOPY", NULL));
   if (code) return code;
-  if (is_suspended(c->address))
-    fprintf(stderr, "%s serves no keys for now; its log says why%s\n", c->word[0],
-            was_suspended ? ". If you have just confirmed an erasure, the node is still applying it" : "");
+  if (cli_is_suspended(c->address))
+    fprintf(stderr, "%s serves no keys for now; its log says why\n", c->word[0]);
   else if (was_suspended)
-    fprintf(stderr, "%s serves its keys again. They may include erased ones; see its log\n", c->word[0]);
+    fprintf(stderr,
+            "%s serves its keys again. Unless it has applied all erasures, they may include erased ones; see its log\n",
+            c->word[0]);
   return code;
 }
 

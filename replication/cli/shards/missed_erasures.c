@@ -129,6 +129,7 @@ static void print_missed(const struct missed_part *m, const char *node) {
 
 static void print_remedies(void) {
   fputs("Do one of these, and confirm it again:\n"
+        "  - If its status shows keys-suspended, do what its primary's log says. That can apply the erasures.\n"
         "  - If it is a restore, restore it again, which applies the erasures that are archived by now.\n"
         "  - Run the command below each erasure, if there is one. It erases on this cluster only. The shards do not "
         "store erased names, so find the name in your own records; the command refuses a wrong one.\n"

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/cli/request.h"
 #include "replication/cli/shards/shard_command.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/two_phase/remote_list.h"
@@ -207,6 +208,8 @@ static void print_outcome(const struct cli_call *c, const struct deployment *d) 
     if (s->is_named && s->is_confirmed && shard_may_be_waiting(s))
       printf("Shard %s is confirmed, but is still waiting for the other shards; see dabbawal shard status %s\n",
              s->entry.name, s->primary);
+    else if (s->is_named && s->is_confirmed && cli_is_suspended(s->primary))
+      printf("Shard %s is confirmed, but its keys are suspended; see the log of %s\n", s->entry.name, s->primary);
     else if (s->is_named && s->is_confirmed)
       printf("Shard %s is confirmed, and serves %s.\n", s->entry.name, slots_describe(&slots).text);
     if (s->map && !s->is_confirmed)

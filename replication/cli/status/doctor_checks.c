@@ -67,12 +67,23 @@ static bool lacks_regional_votes(const struct diagnosis *d, const cJSON *status)
   return voter_group_is_quorum(&silent, &all);
 }
 
+/* A node that has followed a rolled-back primary has the newest epoch, but not the newest writes. */
+static const struct doctor_node *unsuspended_rival(const struct diagnosis *d, const struct doctor_node *best) {
+  if (!doctor_has_problem(best, "keys-suspended")) return NULL;
+  EACH_NODE(n, d) {
+    if (has_usable_log(n) && field_is(n->status, "role", "follower") && !doctor_has_problem(n, "keys-suspended"))
+      return n;
+  }
+  return NULL;
+}
+
 /* Never suggests a command with --force, because that can lose acknowledged writes. */
 static void advise_promotion(struct diagnosis *d, struct finding *f, const struct doctor_node *best) {
   const cJSON *quorum = field_object(best->status, "quorum"), *peers = field_list(quorum, "peers"), *one;
   const cJSON *coordinator = field_object(best->status, "coordinator");
   const double need = field_number(quorum, "promises_needed");
   const bool by_region = field_uses_regions(best->status) && !field_is(best->status, "mode", "async");
+  const struct doctor_node *rival = unsuspended_rival(d, best);
   double promises = 1;
   bool fetches = false;
   cJSON_ArrayForEach(one, peers) {
@@ -83,7 +94,13 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
   sentences_add(f->what, "Among the %s that respond, node %s has the longest log%s",
                 field_has_record(best->status) ? "voters" : "nodes", best->name,
                 fetches ? ", except for a node with priority 0, from which it would fetch the missing commits" : "");
-  if (peers && !peers->child && !field_has_record(best->status)) {
+  if (rival) {
+    sentences_add(
+        f->advice,
+        "Node %s has suspended its keys, and node %s has not, so the latter may have writes and erasures that "
+        "a rollback has removed from the former. Read the old primary's log before you promote one",
+        best->name, rival->name);
+  } else if (peers && !peers->child && !field_has_record(best->status)) {
     sentences_add(
         f->advice,
         "Restart the primary. Because --peers is not set, promoting a follower needs --force and may lose writes");

@@ -99,10 +99,15 @@ def a_restore_warns_if_it_applies_an_erasure_that_a_failover_has_lost(old, new):
         says(erase_in_doubt(old.restart(), "PREFIX", "customer"), "INDOUBT", " id=")
     await_("both records", lambda: len(list(pathlib.Path("archive").glob("*/erasures/*"))) >= 2)
     old.stop()
+    records = next(pathlib.Path("archive").glob("*/erasures"))
+    records.rename("aside")  # or the new primary would suspect a rollback
     promote(new, *archiving)
     new.set("customer", "newer")
     archive_a_write(new)
-    says(dabbawal("restore", url, "restored", "--epoch", new.status()["epoch"]), WARNING)
+    epoch = new.status()["epoch"]
+    new.stop()
+    shutil.copytree("aside", records, dirs_exist_ok=True)
+    says(dabbawal("restore", url, "restored", "--epoch", epoch), WARNING)
 
 
 def link(a, c):

@@ -71,9 +71,9 @@ def erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated(node, n
         node.stop()
         shutil.rmtree(node.dir)
         shutil.move(key, node.dir)
-        node.start("--archive", url, "--primary", nobody.listen)  # a start as the primary would apply the erasure
+        node.start("--primary", nobody.listen)  # with the archive, it would notice the rollback
         dabbawal("promote", node.resp, "--force", "--timeout", "30s")
-        assert node.redis.exists(key)
+        assert node.restart("--archive", url).redis.exists(key)
         return erasure
 
     node.start()

@@ -101,7 +101,7 @@ def a_slow_search_that_finds_nothing_does_not_end_an_inherited_suspension(primar
         record.truncate(10)
         pathlib.Path(record.name).unlink()
     says(eventually("the end of the search", lambda: follower.ask("GET", "customer"), lambda reply: "has not read" not in reply), *SUSPENDED)
-    follower.await_log("Switch over to a node that has the cluster's --archive")
+    follower.await_log("switch over to a node that has the cluster's --archive")
 
 
 def promote_without_archive(primary, follower):
@@ -111,7 +111,7 @@ def promote_without_archive(primary, follower):
     follower.await_finding("keys-suspended")
     primary.kill()
     promote(follower)
-    follower.await_log("Switch over to a node that has the cluster's --archive")
+    follower.await_log("switch over to a node that has the cluster's --archive")
     says(follower.ask("GET", "customer"), *SUSPENDED)
     says(follower.restart().ask("GET", "customer"), *SUSPENDED)
 
@@ -300,8 +300,8 @@ def a_confirmed_copy_of_a_shard_still_waits_for_its_archive(processes):
     roll_back(a.nodes)
     with archive_away("archive-a"):
         start_all(a.nodes)
-        says(tool("shard", "confirm", a.addresses, b.addresses).stderr, "has missed 1 erasure")
-        shard("confirm", a, b, "--ignore-erasures")
+        says(tool("shard", "confirm", a.addresses, b.addresses).stderr, "has missed 1 erasure", "keys-suspended")
+        says(shard("confirm", a, b, "--ignore-erasures"), "its keys are suspended")
         says(a.primary.ask("GET", LOW), *UNREAD)
     a.primary.await_log("serves its keys again")
     assert a.call("MGET", LOW, f"{LOW}other") == [None, "stays"]

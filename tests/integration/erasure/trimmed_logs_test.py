@@ -5,8 +5,8 @@ import os
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_flags, await_complete, erase, erasures
-from nodes import dabbawal
+from markers import archive_flags, await_complete, erase, erasures, fill
+from nodes import dabbawal, faked_clock
 from processes import await_
 from rollbacks import (DISPUTED, HELD, SECRET, SUSPENDED, await_erased, await_served, copy_all, delete_disputed, erase_in_clone,
                        erased_since_the_copy, promote, roll_back)
@@ -18,6 +18,8 @@ QUESTION = "which of its keys were written since"
 def trim_the_log(node, *keys):
     """The copy runs without its archive, and is left stopped."""
     node.start("--name", "without-archive").set("customer:new", "stays")
+    for _ in range(2):  # so that later starts come after the erasure's LSN
+        fill(node)
     erase(node, *keys or ["trims the log"])
     await_complete(node)
     return node.stop()
@@ -74,8 +76,18 @@ def a_copy_asks_before_it_drops_a_prepared_transaction(node):
     assert not node.call("DW.PREPARED")
 
 
+def a_slow_clock_does_not_hide_the_start_of_a_copy(node):
+    """The clock is right again when the archive returns, so the erasure seems newer than that start."""
+    erased_since_the_copy(node)
+    node.env = faked_clock(FAKETIME="-1h")
+    trim_the_log(node).env = {}
+    says(node.start(*archive_flags(node)).ask("GET", "customer"), "STALE", "cannot tell why")
+    dabbawal("declare-copy", node.stop().dir)
+    node.start().await_log(QUESTION)
+
+
 def a_follower_with_the_archive_asks_once_it_is_promoted(primary, follower):
-    """Its primary has no archive, and has erased other keys since."""
+    """Its primary has no archive."""
     erasure = erased_since_the_copy(primary)
     trim_the_log(primary).start()
     await_served(follower.start("--primary", primary.listen, *archive_flags(primary)))
@@ -87,4 +99,4 @@ def a_follower_with_the_archive_asks_once_it_is_promoted(primary, follower):
 
 play(a_copy_asks_before_it_keeps_the_keys_of_an_erasure, a_copy_does_not_ask_if_the_keys_were_erased_again,
      a_copy_keeps_its_keys_if_the_erasure_is_that_of_a_clone, a_copy_asks_before_it_drops_a_prepared_transaction,
-     a_follower_with_the_archive_asks_once_it_is_promoted)
+     a_follower_with_the_archive_asks_once_it_is_promoted, a_slow_clock_does_not_hide_the_start_of_a_copy)

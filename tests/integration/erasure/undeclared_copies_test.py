@@ -5,11 +5,12 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_flags, await_record, erase
-from nodes import await_settled, dabbawal, peers
+import clock
+from markers import archive_flags, await_complete, await_record, erase
+from nodes import await_settled, dabbawal, faked_clock, peers, tool
 from processes import await_, eventually
 from rollbacks import (DISPUTED, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, confirm_the_dispute, copy_all, delete_disputed,
-                       erase_in_clone, erased_since_the_copy, hide_the_copy, older_follower, promote, roll_back, start_all)
+                       erase_in_clone, erased_since_the_copy, hide_the_copy, older_follower, promote, recover_twice, roll_back, start_all)
 from scenes import play, says
 
 
@@ -24,6 +25,14 @@ def await_suspension(node):
     says(node.ask("GET", "customer"), *SUSPENDED)
 
 
+def await_dispute(node):
+    says(eventually("the dispute", lambda: node.ask("GET", "customer"), lambda reply: reply == SECRET or DISPUTED in str(reply)), DISPUTED)
+
+
+def await_an_answer(follower):
+    follower.await_status("an answer from the primary", lambda status: status["staleness_ms"] is not None)
+
+
 def a_follower_that_a_fenced_primary_refuses_serves_no_keys(primary, follower):
     hide_the_rollback(primary, follower)
     primary.start().await_log("cannot tell why")
@@ -36,7 +45,7 @@ def a_follower_that_a_fenced_primary_refuses_serves_no_keys(primary, follower):
 
 
 def a_streaming_follower_serves_no_keys_once_its_primary_is_fenced(primary, follower):
-    """Its promotion and a declaration must not release the keys either."""
+    """Its promotion must not release the keys either."""
     hide_the_rollback(primary, follower)
     with archive_away():
         follower.start().await_lsn("applied_lsn", primary.start().set("customer:new", "stays"))
@@ -44,9 +53,46 @@ def a_streaming_follower_serves_no_keys_once_its_primary_is_fenced(primary, foll
     primary.kill()
     promote(follower)
     says(follower.ask("GET", "customer"), *SUSPENDED)
-    says(dabbawal("declare-copy", follower.address), "serves no keys for now")
-    says(follower.ask("GET", "customer"), DISPUTED)
     confirm_the_dispute(follower)
+
+
+def a_follower_that_a_clone_has_suspended_serves_once_the_record_is_deleted(primary, follower, clone):
+    erasure = clone_beside(primary, follower, clone)
+    primary.restart()
+    await_suspension(follower)
+    primary.kill()
+    promote(follower)
+    delete_disputed(erasure, follower)
+    assert follower.status()["history"]["gap"] != "copy"
+
+
+def the_doctor_does_not_recommend_a_suspended_follower(primary, rolled_back, intact):
+    flags = peers(primary, rolled_back, intact)
+    rolled_back.start("--primary", primary.start(*flags).listen, *flags).await_lsn("applied_lsn", primary.set("customer", SECRET))
+    copy_all([rolled_back, primary])
+    intact.start("--primary", primary.start().listen, *flags)
+    rolled_back.start()
+    primary.await_followers(2)
+    erase(primary, "customer")
+    intact.await_lsn("applied_lsn", primary.set("later", "stays"))
+    epoch = intact.status()["epoch"]
+    intact.stop()
+    roll_back([rolled_back, primary])
+    for node in (primary, rolled_back):
+        hide_the_copy(node)
+    primary.start()
+    while primary.status()["epoch"] <= epoch:  # epochs grow by random steps
+        primary.restart()
+    rolled_back.start().await_lsn("applied_lsn", primary.set("other", "new"))
+    intact.start()
+    primary.await_log("Stop this node and each follower with suspended keys")
+    await_suspension(rolled_back)
+    primary.kill()
+    said = tool("doctor", "--timeout", "20s", rolled_back.resp, intact.resp).stdout
+    assert "may have writes and erasures that" in " ".join(said.split()) and "dabbawal promote" not in said, said
+    rolled_back.kill()
+    promote(intact)
+    assert intact.call("MGET", "customer", "later") == [None, "stays"]
 
 
 def a_follower_with_only_the_first_of_two_erasures_serves_no_keys(primary, follower):
@@ -94,20 +140,50 @@ def followers_that_have_the_erasure_keep_serving(primary, ahead, behind, rolled_
 
 
 def an_election_after_a_rollback_disputes_the_erasure(processes):
+    """A failover and a restart of all nodes must not end the dispute."""
     cluster = cluster_with_an_erasure(processes)
     for node in cluster.nodes:
         hide_the_copy(node)
     says(await_settled(start_all(cluster.nodes)).ask("GET", "customer"), *SUSPENDED)
     cluster.primary.await_log("may have been rolled back")
     for node in cluster.followers:
-        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
-        node.await_lsn("applied_lsn", cluster.primary.status()["commit_lsn"])
-        node.await_status("its history to be verified", lambda status: not status["history"]["unverified"])  # or all voters would have to answer
+        await_suspension(node)
     says(cluster.fail_over().ask("GET", "customer"), *SUSPENDED)
-    cluster.primary.await_log("that another copy of the cluster may have stored")
+    await_dispute(cluster.primary)
+    for node in start_all([node.kill() for node in cluster.nodes]):
+        says(node.ask("GET", "customer"), *SUSPENDED)
+    await_dispute(await_settled(cluster.nodes))
     dabbawal("declare-copy", cluster.primary.address)
-    for node in (cluster.primary, *cluster.followers):
+    for node in cluster.nodes:
         await_erased(node)
+
+
+def a_slow_clock_does_not_let_a_failover_end_a_dispute(primary, follower):
+    """The follower's clock makes the erasure seem newer than the gap."""
+    erasure = recover_twice(primary)
+    primary.env = follower.env = faked_clock(FAKETIME="-1h")
+    roll_back([primary])
+    follower.start("--primary", primary.start().listen, *archive_flags(primary)).await_lsn("applied_lsn", 2)
+    await_suspension(follower)
+    await_an_answer(follower)
+    primary.kill()
+    promote(follower)
+    await_dispute(follower)
+    follower.await_log(f"erasures/{erasure}")
+    dabbawal("declare-copy", follower.address)
+    await_erased(follower)
+
+
+def a_slow_clock_does_not_let_a_failover_hide_the_gap_of_a_copy(primary, follower):
+    """The primary has no archive, so nothing is suspended before the failover."""
+    erased_since_the_copy(primary)
+    primary.env = follower.env = faked_clock(FAKETIME="-1h")
+    follower.start("--primary", primary.start("--name", "without-archive").listen, *archive_flags(primary))
+    follower.await_lsn("applied_lsn", primary.set("customer:new", "stays"))
+    await_an_answer(follower)
+    primary.kill()
+    promote(follower)
+    confirm_the_dispute(follower)
 
 
 def a_promoted_snapshot_disputes_the_erasure_once_its_archive_answers(primary, follower):
@@ -141,10 +217,30 @@ def a_promotion_after_a_restart_ignores_an_erasure_that_is_older_than_the_data(p
     assert follower.call("GET", "customer") == SECRET and "serves no keys" not in follower.log()
 
 
+@clock.controlled()
+def a_later_search_does_not_suspect_a_rollback(primary, follower, clone):
+    """A cluster that has started from a copy keeps searching, and its log then no longer shows the age of its data."""
+    primary.start(*archive_flags(primary)).set("first", 1)
+    dabbawal("declare-copy", primary.stop().dir)
+    erasure = clone_beside(primary, follower, clone)
+    follower.await_lsn("applied_lsn", primary.set("after the erasure", 1))
+    primary_id = primary.status()["node_id"]
+    primary.kill()
+    promote(follower.restart())
+    follower.await_log(f"the archive has the erasure {erasure}")
+    dabbawal("forget", follower.resp, primary_id)
+    erase(follower, "trims the log")
+    await_complete(follower)
+    reports = follower.log().count(erasure)
+    shutil.copy(record := await_record(erasure), record.with_name("f" * 32))
+    await_("the next search", lambda: clock.skip(10) or follower.log().count(erasure) > reports)
+    assert follower.call("GET", "customer") == SECRET and "serves no keys" not in follower.log()
+
+
 def an_ordinary_failover_only_reports_an_erasure(primary, follower, clone):
     """The follower has started after the erasure too, but it has had a primary since."""
     erasure = clone_beside(primary, follower, clone)
-    await_("an answer from the primary", lambda: follower.status()["staleness_ms"] is not None)
+    await_an_answer(follower)
     primary.kill()
     promote(follower)
     follower.await_log(f"the archive has the erasure {erasure}", "erase its keys again")
@@ -155,4 +251,6 @@ play(a_follower_that_a_fenced_primary_refuses_serves_no_keys, a_streaming_follow
      a_follower_with_only_the_first_of_two_erasures_serves_no_keys, followers_that_have_the_erasure_keep_serving,
      an_election_after_a_rollback_disputes_the_erasure, a_promoted_snapshot_disputes_the_erasure_once_its_archive_answers,
      a_promotion_after_a_restart_does_not_apply_the_erasure_of_a_clone, a_promotion_after_a_restart_ignores_an_erasure_that_is_older_than_the_data,
-     an_ordinary_failover_only_reports_an_erasure)
+     an_ordinary_failover_only_reports_an_erasure, a_later_search_does_not_suspect_a_rollback, the_doctor_does_not_recommend_a_suspended_follower,
+     a_follower_that_a_clone_has_suspended_serves_once_the_record_is_deleted, a_slow_clock_does_not_let_a_failover_end_a_dispute,
+     a_slow_clock_does_not_let_a_failover_hide_the_gap_of_a_copy)
