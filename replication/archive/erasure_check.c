@@ -103,7 +103,8 @@ static void log_question(struct erasure_check *c, const struct erasure *r) {
     engine_log(c->engine, DW_LOG_ERROR,
                "this node lacks an archived erasure that another copy of the cluster may have stored. It was requested "
                "at %s. If a copy for tests has stored it, give that copy its own --archive, and delete the object "
-               "erasures/%s. To apply all such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the "
+               "erasures/%s. If a node of this cluster has it, move the others' data directories aside, and let them "
+               "follow that node. To apply all such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the "
                "running primary",
                requested.text, id);
 }
@@ -175,10 +176,8 @@ static bool awaits_operator(struct erasure_check *c, const struct lost_at_start 
 static void suspect_rollback(struct erasure_check *c, const struct lost_at_start *lost) {
   c->has_found_erasure = true;
   withhold_suspect_rollback(c->engine);
-  engine_log(c->engine, DW_LOG_WARN,
-             "this node becomes the primary with data from before the archived erasure %s, so it may have been rolled "
-             "back. If another node has that erasure, stop the nodes that lack it, and promote that one instead",
-             lost->by_failover);
+  engine_log(c->engine, DW_LOG_WARN, "this node lacks the archived erasure %s, so it may have been rolled back",
+             lost->suspicious);
 }
 
 /* Returns true if nothing is left to do. */
@@ -211,8 +210,8 @@ static bool has_found_all(struct erasure_check *c) {
 }
 
 /* A promotion clears the marks of a copy only after it has logged its epoch, so they are read before the role. */
-static struct node_start describe_start(struct erasure_check *c, bool is_candidate) {
-  const bool is_copy = is_candidate || history_unverified(c->engine), is_promoting = c->is_promoting;
+static struct node_start describe_start(struct erasure_check *c, bool is_promoting) {
+  const bool is_copy = c->is_candidate || history_unverified(c->engine);
   const bool is_primary = engine_is_primary(c->engine);
   if (is_primary && !c->first_epoch) c->first_epoch = current_epoch(c->engine);
   return (struct node_start){.opened_epoch = c->opened_epoch,
@@ -229,15 +228,15 @@ static struct node_start describe_start(struct erasure_check *c, bool is_candida
 static uint64_t act(struct erasure_check *c, bool has_searched) {
   dw_engine *e = c->engine;
   struct lost_at_start lost = {0};
-  const bool is_candidate = c->is_candidate;
-  const struct node_start start = describe_start(c, is_candidate);
+  const bool is_promoting = c->is_promoting;
+  const struct node_start start = describe_start(c, is_promoting);
   const bool is_primary = !start.is_follower;
   uint64_t again_ns = 0;
   if (withhold_check_role(e)) c->missing.len = 0;
   const bool may_hide_dispute = c->is_incomplete && erasure_set_count(&c->asked); /* its record may be damaged */
   if (lost_erasures_at_start(e, &c->missing, start, &lost) || (may_hide_dispute && !lost_count(&lost))) {
     again_ns = RETRY_NS;
-  } else if (lost.may_be_rollback && !start.may_lack_erasure) {
+  } else if (lost.suspicious[0] && !start.may_lack_erasure) {
     suspect_rollback(c, &lost);
     again_ns = 1;
   } else if (!lost_count(&lost) && (c->missing.len || c->has_found_erasure) && withhold_is_suspended(e) &&
@@ -264,7 +263,7 @@ static uint64_t act(struct erasure_check *c, bool has_searched) {
   if (has_found_all(c) && is_primary) c->is_cold = false;
   buf_free(&c->asked.bytes);
   buf_free(&c->skipped.bytes);
-  if (is_primary || !is_candidate) buf_free(&c->missing); /* a new primary decides again */
+  if (is_primary || !is_promoting) buf_free(&c->missing); /* a new primary decides again */
   /* A search that has succeeded must not suspend the keys only because another one is due. */
   const bool is_complete = has_found_all(c);
   if (is_complete || !has_searched || c->is_incomplete || withhold_is_suspended(e)) withhold_resume(e, is_complete);
@@ -480,7 +479,7 @@ void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bu
     c->term = epoch_term(opened_epoch) + 1;
   }
   c->is_cold = !c->opened_epoch; /* for a promotion that has begun before this service */
-  c->has_found_erasure = bucket && withhold_has_lacked(e) && withhold_may_lack_erasure(e);
+  c->has_found_erasure = c->has_used_archive && withhold_has_lacked(e) && withhold_may_lack_erasure(e);
   c->checks_opening = c->opened_epoch && engine_epochs(e, NULL, 0) > 1;
   service_init(&c->thread, engine_env(e));
   pthread_mutex_init(&c->mu, NULL);
@@ -520,9 +519,9 @@ void erasure_check_running_copy(struct erasure_check *c) {
 }
 
 void erasure_check_before_promotion(struct erasure_check *c, dw_history_gap gap) {
-  c->is_candidate = gap == DW_GAP_COPY;
   c->is_cold = !history_has_had_primary(c->engine);
   c->is_promoting = true;
+  c->is_candidate = gap == DW_GAP_COPY;
   await_search(c, gap == DW_GAP_COPY || c->is_cold, FIRST_ANSWER_NS, gap == DW_GAP_COPY);
 }
 

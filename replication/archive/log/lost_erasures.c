@@ -178,12 +178,14 @@ static bool is_failover(const struct epoch_record *epoch) {
 }
 
 /* Searches backwards for a start that may have left the erasure's history, whatever the clocks say: that of a copy, or
- * one inside the erasure's epoch that the log still has. It stops at a failover. */
-static const struct epoch_record *find_fork(const struct history *h, const struct epoch_record *at, dw_point erasure) {
+ * one inside the erasure's epoch. It stops at a failover, and at the epochs that both histories share. If the record
+ * does not show those, it stops where the log begins. */
+static const struct epoch_record *find_fork(const struct history *h, const struct epoch_record *at, size_t shared,
+                                            dw_point erasure) {
   for (; at > h->epochs && !is_failover(at); at--) {
+    if (shared ? at < h->epochs + shared : at->start.lsn < h->oldest_lsn) break;
     if (erasure.epoch && epoch_term(erasure.epoch) < epoch_term(at[-1].epoch)) break;
-    const bool is_inside = at[-1].epoch == erasure.epoch && at->start.lsn >= h->oldest_lsn;
-    if (at->start.lsn < erasure.lsn && (at->gap == DW_GAP_COPY || is_inside)) return at;
+    if (at->start.lsn < erasure.lsn && (at->gap == DW_GAP_COPY || at[-1].epoch == erasure.epoch)) return at;
   }
   return NULL;
 }
@@ -200,8 +202,7 @@ static bool has_failed_over(const struct history *h, const struct epoch_record *
 static const struct epoch_record *first_kept_start(const struct history *h, const struct epoch_record *start,
                                                    struct erasure_evidence seen) {
   const struct epoch_record *fork;
-  while (start->wall_ns / 1000000u < seen.recorded_ms && (fork = find_fork(h, start - 1, seen.reached)) &&
-         fork->start.lsn >= h->oldest_lsn)
+  while (start->wall_ns / 1000000u < seen.recorded_ms && (fork = find_fork(h, start - 1, 0, seen.reached)))
     start = fork;
   return start;
 }
@@ -235,7 +236,7 @@ static bool find_divergence(dw_engine *e, const struct history *h, const struct 
   if (seen.later_epoch) seen.later_epoch = h->node.first_epoch; /* a follower's start begins no epoch */
   const struct epoch_record *by_time = erasure_lost_by(h->epochs, h->count, seen);
   if (!by_time && (r->remote || !seen.later_epoch)) return false;
-  d->start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, seen.reached);
+  d->start = find_fork(h, by_time ? by_time : h->epochs + h->count - 1, shared, seen.reached);
   if (!d->start) d->start = by_time;
   if (!d->start) return false;
   d->since = by_time ? by_time : d->start + 1;
@@ -254,13 +255,14 @@ static bool may_belong_to_another_copy(const struct history *h, const struct mis
          began_on_another_copy(h, &missing->history);
 }
 
-/* After a rollback of all nodes, the new primary has started after the erasure, and has had no primary since. */
+/* After a rollback, the new primary has started after the erasure, and has had no primary since. If it began with a
+ * checkpoint, its log does not show the age of its data. */
 static void note_failover(const struct history *h, const struct erasure *r, const struct divergence *d,
                           struct lost_at_start *lost) {
   hash128_hex(&r->id, lost->by_failover);
   if (!h->node.is_cold || !d->is_before_uptime || d->since->epoch != h->node.first_epoch) return;
-  const uint64_t commit_ms = h->preceding_ms[d->since - h->epochs];
-  lost->may_be_rollback |= commit_ms <= r->recorded_ms || commit_ms == UINT64_MAX;
+  if (h->preceding_ms[d->since - h->epochs] <= r->recorded_ms || d->since->start.lsn == h->oldest_lsn)
+    hash128_hex(&r->id, lost->suspicious);
 }
 
 /* A primary disputes an erasure that a rollback may have lost, whatever the clocks and later failovers say, if it has
@@ -291,7 +293,10 @@ static int add_if_lost_at_start(dw_engine *e, const struct history *h, const str
   const bool is_found = find_divergence(e, h, missing, &d);
   if (!d.kept || is_covered(&h->own, r)) return DW_OK;
   const bool by_copy = is_found && ran_as_copy(h, d.since, UINT64_MAX);
-  if (!by_copy && is_suspicious(e, h, r, d.kept)) return add_to_repair(h, r, d.kept, true, true, lost);
+  if (!by_copy && is_suspicious(e, h, r, d.kept)) {
+    hash128_hex(&r->id, lost->suspicious);
+    return add_to_repair(h, r, d.kept, true, true, lost);
+  }
   if (!is_found) return DW_OK;
   const bool is_overruled = has_failed_over(h, d.since);
   if (is_overruled && !r->remote && !by_copy) note_failover(h, r, &d, lost);

@@ -53,7 +53,8 @@ struct lost_at_start {
   char doubtful[DW_ERASURE_ID_BYTES];
   char by_successor[DW_ERASURE_ID_BYTES]; /* the id of one that a later primary has recorded, or "" */
   char by_failover[DW_ERASURE_ID_BYTES];  /* the id of one that the last failover has lost, or "" */
-  bool may_be_rollback; /* that failover was this node's cold promotion, and its data is older than such an erasure */
+  /* The id of one that a rollback may have lost although the history does not show that, or "". */
+  char suspicious[DW_ERASURE_ID_BYTES];
 };
 /* Finds those that are still missing, and that a start has lost and not a failover. The promotion of a copy counts as a
  * start. A later start of a copy shows that the failover may have hidden a rollback, so such erasures are disputed.

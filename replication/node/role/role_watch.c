@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "engine/commit/submit/probe_write.h"
+#include "engine/role/withhold.h"
 #include "replication/election/failover_outcome.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_events.h"
@@ -169,6 +170,7 @@ void role_watch_promoted(struct node *n, int rc, const char *why) {
     return;
   }
   (void)engine_last_epochs(n->e, last, 2);
+  if (withhold_may_lack_erasure(n->e)) outcome_from_copy(&w->outcome);
   outcome_complete(&w->outcome, &last[0], &last[1], node_now(n));
   w->primary = true;
   w->epoch = r->epoch;

@@ -59,6 +59,16 @@ def a_copy_keeps_its_keys_if_the_erasure_is_that_of_a_clone(node, clone):
     delete_disputed(erasure, node)
 
 
+def a_recovered_primary_ignores_the_erasure_of_a_later_clone(node, clone):
+    node.start(*archive_flags(node)).set("first", 1)
+    dabbawal("declare-copy", node.stop().dir)
+    trim_the_log(node)
+    erase_in_clone(node, clone)
+    for _ in range(2):
+        fill(node)
+    assert node.restart().call("GET", "customer") == SECRET
+
+
 def a_copy_asks_before_it_drops_a_prepared_transaction(node):
     """The transaction creates the only key that the erasure covers."""
     node.start(*archive_flags(node)).await_archived(node.set("other", "stays"))
@@ -99,4 +109,5 @@ def a_follower_with_the_archive_asks_once_it_is_promoted(primary, follower):
 
 play(a_copy_asks_before_it_keeps_the_keys_of_an_erasure, a_copy_does_not_ask_if_the_keys_were_erased_again,
      a_copy_keeps_its_keys_if_the_erasure_is_that_of_a_clone, a_copy_asks_before_it_drops_a_prepared_transaction,
-     a_follower_with_the_archive_asks_once_it_is_promoted, a_slow_clock_does_not_hide_the_start_of_a_copy)
+     a_follower_with_the_archive_asks_once_it_is_promoted, a_slow_clock_does_not_hide_the_start_of_a_copy,
+     a_recovered_primary_ignores_the_erasure_of_a_later_clone)

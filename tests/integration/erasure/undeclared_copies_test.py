@@ -7,11 +7,12 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
 from markers import archive_flags, await_complete, await_record, erase
-from nodes import await_settled, dabbawal, faked_clock, peers, tool
+from nodes import await_settled, dabbawal, faked_clock, patiently, peers, tool
 from processes import await_, eventually
 from rollbacks import (DISPUTED, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, confirm_the_dispute, copy_all, delete_disputed,
                        erase_in_clone, erased_since_the_copy, hide_the_copy, older_follower, promote, recover_twice, roll_back, start_all)
 from scenes import play, says
+from shard_cluster import Shards
 
 
 def hide_the_rollback(primary, *followers):
@@ -56,6 +57,24 @@ def a_streaming_follower_serves_no_keys_once_its_primary_is_fenced(primary, foll
     confirm_the_dispute(follower)
 
 
+def a_suspected_rollback_does_not_claim_that_sync_writes_are_safe(processes):
+    cluster = Shards(processes, archive=True).cluster("a", nodes=3)
+    primary, candidate, voter = cluster.nodes
+    candidate.await_lsn("applied_lsn", lsn := primary.set("customer", SECRET))
+    voter.await_lsn("applied_lsn", lsn)
+    copy_all([candidate, voter])
+    start_all([candidate, voter])
+    primary.await_followers(2)
+    await_record(erase(primary, "customer"), "archive-a")
+    primary.kill()
+    roll_back([candidate, voter])
+    for node in (candidate, voter):
+        hide_the_copy(node)
+    start_all([candidate, voter])
+    dabbawal("promote", candidate.resp, *patiently(candidate))
+    assert not candidate.await_status("the report", lambda status: status["last_failover"])["last_failover"]["sync_writes_safe"]
+
+
 def a_follower_that_a_clone_has_suspended_serves_once_the_record_is_deleted(primary, follower, clone):
     erasure = clone_beside(primary, follower, clone)
     primary.restart()
@@ -81,7 +100,7 @@ def the_doctor_does_not_recommend_a_suspended_follower(primary, rolled_back, int
     for node in (primary, rolled_back):
         hide_the_copy(node)
     primary.start()
-    while primary.status()["epoch"] <= epoch:  # epochs grow by random steps
+    while primary.status()["epoch"] <= epoch:  # each start adds a random step, and the erasure is only one step ahead
         primary.restart()
     rolled_back.start().await_lsn("applied_lsn", primary.set("other", "new"))
     intact.start()
@@ -144,8 +163,9 @@ def an_election_after_a_rollback_disputes_the_erasure(processes):
     cluster = cluster_with_an_erasure(processes)
     for node in cluster.nodes:
         hide_the_copy(node)
-    says(await_settled(start_all(cluster.nodes)).ask("GET", "customer"), *SUSPENDED)
-    cluster.primary.await_log("may have been rolled back")
+    await_settled(start_all(cluster.nodes))
+    await_("the suspicion", lambda: any("may have been rolled back" in node.log() for node in cluster.nodes))
+    await_dispute(cluster.primary)
     for node in cluster.followers:
         await_suspension(node)
     says(cluster.fail_over().ask("GET", "customer"), *SUSPENDED)
@@ -183,7 +203,45 @@ def a_slow_clock_does_not_let_a_failover_hide_the_gap_of_a_copy(primary, followe
     await_an_answer(follower)
     primary.kill()
     promote(follower)
+    await_("the dispute", lambda: DISPUTED in follower.ask("GET", "customer"))
+    follower.env = {}  # the dispute must outlast the wrong clock
+    says(follower.restart().ask("GET", "customer"), *SUSPENDED)
     confirm_the_dispute(follower)
+
+
+def another_archive_does_not_end_a_suspicion(primary, follower, other):
+    flags = "--archive", f"file://{other.processes.dir}/another", "--archive-interval", "50ms"
+    other.start(*flags).await_archived(other.set("other", 1))
+    hide_the_copy(older_follower(primary, follower))
+    promote(follower.start())
+    await_("the dispute", lambda: DISPUTED in follower.ask("GET", "customer"))
+    for _ in range(2):
+        follower.restart(*flags).await_archived()
+        says(follower.ask("GET", "customer"), *SUSPENDED)
+
+
+def an_intact_node_replaces_those_that_have_elected_a_snapshot(processes):
+    """These are the steps in the primary's log."""
+    cluster = Shards(processes, "--failover-cooldown", 0, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
+    *rolled_back, intact = cluster.nodes
+    cluster.call("SET", "customer", SECRET)
+    copy_all(cluster.nodes)
+    await_record(erase(await_settled(start_all(cluster.nodes)), "customer"), "archive-a")
+    lsn = cluster.primary.set("later", "stays")
+    intact.await_lsn("applied_lsn", lsn)
+    await_("its disk", lambda: intact.status()["durable_lsn"] >= lsn)
+    intact.kill()
+    roll_back(rolled_back)
+    for node in rolled_back:
+        hide_the_copy(node)
+    start_all(rolled_back)
+    await_("the advice", lambda: any("move the others' data directories aside" in node.log() for node in rolled_back))
+    intact.start()
+    for node in [node.kill() for node in rolled_back]:
+        shutil.move(node.dir, f"aside-{node.name}")
+    for node in rolled_back:
+        dabbawal("follow", node.start().resp, intact.listen)
+    eventually("the data", lambda: cluster.primary.ask("MGET", "customer", "later"), lambda reply: reply == [None, "stays"])
 
 
 def a_promoted_snapshot_disputes_the_erasure_once_its_archive_answers(primary, follower):
@@ -253,4 +311,5 @@ play(a_follower_that_a_fenced_primary_refuses_serves_no_keys, a_streaming_follow
      a_promotion_after_a_restart_does_not_apply_the_erasure_of_a_clone, a_promotion_after_a_restart_ignores_an_erasure_that_is_older_than_the_data,
      an_ordinary_failover_only_reports_an_erasure, a_later_search_does_not_suspect_a_rollback, the_doctor_does_not_recommend_a_suspended_follower,
      a_follower_that_a_clone_has_suspended_serves_once_the_record_is_deleted, a_slow_clock_does_not_let_a_failover_end_a_dispute,
-     a_slow_clock_does_not_let_a_failover_hide_the_gap_of_a_copy)
+     a_slow_clock_does_not_let_a_failover_hide_the_gap_of_a_copy, another_archive_does_not_end_a_suspicion,
+     an_intact_node_replaces_those_that_have_elected_a_snapshot, a_suspected_rollback_does_not_claim_that_sync_writes_are_safe)
