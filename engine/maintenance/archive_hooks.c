@@ -206,12 +206,18 @@ int engine_note_archive_has_log(dw_engine *e, bool has_log) {
 
 /* ---- retention and status -------------------------------------------------------------------- */
 
+void engine_archive_keep_log(dw_engine *e, bool keeps) {
+  engine_lock(e);
+  e->archiving.keeps_log = keeps;
+  engine_unlock(e);
+}
+
 void archiving_retention(dw_engine *e, struct retention_in *in) {
   if (!e->opt.archive) return;
   const uint64_t least = KEPT_SEGMENTS * e->opt.segment_bytes;
   in->archive_bytes = e->tuned.retain_bytes > least ? e->tuned.retain_bytes : least;
   engine_lock(e);
-  in->archived = e->archiving.archived.lsn;
+  in->archived = e->archiving.keeps_log ? 0 : e->archiving.archived.lsn;
   engine_unlock(e);
 }
 

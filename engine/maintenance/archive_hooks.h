@@ -40,6 +40,8 @@ struct archived {
   char error[256];         /* of the last attempt; "" if it succeeded */
 };
 void engine_archived(dw_engine *, const struct archived *);
+/* While this is set, all log is retained as if it were not archived yet. */
+void engine_archive_keep_log(dw_engine *, bool keeps);
 
 /* The archiver also stores some records outside the log, as soon as they are applied. After each successful check, it
  * reports up to which LSN of the applied epoch the archive has them. */
@@ -81,6 +83,7 @@ struct archiving { /* guarded by the engine's mutex, except for the last three f
   struct archive_gaps gaps;
   uint64_t headroom_bytes, bytes_per_s;
   dw_point records;
+  bool keeps_log;
   bool is_overdue; /* a wait for the records has timed out since the last report */
   _Atomic(void *) archiver;
   struct service *thread;

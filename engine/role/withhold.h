@@ -78,8 +78,7 @@ int withhold_check_read(const dw_engine *, uint8_t ns);
  * archive if no erasure was missing. DIR/SUSPENDED keeps this state over a restart, so a call blocks if it changes it.
  */
 void withhold_note_upstream(dw_engine *, enum suspension_cause);
-/* Suspends the keys in the same way, also on a primary, for an erasure that the node's history does not show as lost.
- */
+/* Suspends the keys in the same way, also on a primary, for an erasure that no start in its history has lost. */
 void withhold_suspect_rollback(dw_engine *);
 bool withhold_may_lack_erasure(dw_engine *); /* true if such a suspension applies, with CAUSE_MISSING_ERASURE */
 void withhold_note_own_epoch(dw_engine *);   /* this node has begun an epoch */

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/cli/request.h"
 #include "replication/cli/shards/differences.h"
 #include "replication/cli/shards/shard_command.h"
 #include "replication/server/status/status_fields.h"
@@ -107,7 +108,7 @@ static bool add_shard(cJSON *list, const struct deployment *d, const struct depl
       add_slots(o, "planned_slots", &planned) && add_slots_in_state(o, "retained_slots", s->map, SLOT_RETAINED) &&
       add_slots_in_state(o, "garbage_slots", s->map, SLOT_GARBAGE) &&
       cJSON_AddNumberToObject(o, "rate", s->map ? (double)s->map->rate : 0) && add_reported(o, status) &&
-      add_ordinary_node(o, s);
+      json_bool(o, "keys_suspended", s->map && cli_is_suspended(s->primary)) && add_ordinary_node(o, s);
   cJSON_Delete(status);
   return ok;
 }
@@ -169,6 +170,8 @@ static void print_shard(struct deployment *d, const cJSON *all, const cJSON *s) 
     puts("  the slots wait until both shards can commit the hand-over; start or remove their nodes that are down");
   if (*field_text(s, "planned_slots") && field_number(s, "rate") > 0)
     printf("  copying at most %s/s\n", words_bytes(field_number(s, "rate")).text);
+  if (field_true(s, "keys_suspended"))
+    printf("  its keys are suspended, so reads and writes fail; see the log of %s\n", field_text(s, "primary"));
   if (*field_text(s, "retained_slots"))
     printf("  keeping the keys of %s until their owner has archived them or reports no archive\n",
            describe_field(s, "retained_slots").text);

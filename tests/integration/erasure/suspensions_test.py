@@ -302,6 +302,7 @@ def a_confirmed_copy_of_a_shard_still_waits_for_its_archive(processes):
         start_all(a.nodes)
         says(tool("shard", "confirm", a.addresses, b.addresses).stderr, "has missed 1 erasure", "keys-suspended")
         says(shard("confirm", a, b, "--ignore-erasures"), "its keys are suspended")
+        says(shard("status", b), "its keys are suspended")
         says(a.primary.ask("GET", LOW), *UNREAD)
     a.primary.await_log("serves its keys again")
     assert a.call("MGET", LOW, f"{LOW}other") == [None, "stays"]

@@ -7,9 +7,9 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import archive_flags, await_complete, erase, erasures, fill
 from nodes import dabbawal, faked_clock
-from processes import await_
-from rollbacks import (DISPUTED, HELD, SECRET, SUSPENDED, await_erased, await_served, copy_all, delete_disputed, erase_in_clone,
-                       erased_since_the_copy, promote, roll_back)
+from processes import await_, eventually
+from rollbacks import (DISPUTED, HELD, SECRET, SUSPENDED, archive_away, await_erased, await_served, copy_all, delete_disputed, erase_in_clone,
+                       erased_since_the_copy, overrule, promote, roll_back, slow_record)
 from scenes import play, says
 
 QUESTION = "which of its keys were written since"
@@ -69,6 +69,18 @@ def a_recovered_primary_ignores_the_erasure_of_a_later_clone(node, clone):
     assert node.restart().call("GET", "customer") == SECRET
 
 
+def a_copy_keeps_its_log_until_it_has_searched_its_archive(node):
+    """The archiver is faster than the search when the archive returns."""
+    erasure = erased_since_the_copy(node)
+    with slow_record(erasure):
+        with archive_away():
+            overrule(node.start(*archive_flags(node), "--segment-bytes", "1M", "--memtable", "1M")).set("customer:new", "stays")
+        for _ in range(40):
+            node.await_archived(node.set("large", os.urandom(200000).hex()))
+    eventually("the erasure", lambda: node.ask("MGET", "customer", "customer:new"), lambda reply: reply == [None, "stays"])
+    await_complete(node)
+
+
 def a_copy_asks_before_it_drops_a_prepared_transaction(node):
     """The transaction creates the only key that the erasure covers."""
     node.start(*archive_flags(node)).await_archived(node.set("other", "stays"))
@@ -110,4 +122,4 @@ def a_follower_with_the_archive_asks_once_it_is_promoted(primary, follower):
 play(a_copy_asks_before_it_keeps_the_keys_of_an_erasure, a_copy_does_not_ask_if_the_keys_were_erased_again,
      a_copy_keeps_its_keys_if_the_erasure_is_that_of_a_clone, a_copy_asks_before_it_drops_a_prepared_transaction,
      a_follower_with_the_archive_asks_once_it_is_promoted, a_slow_clock_does_not_hide_the_start_of_a_copy,
-     a_recovered_primary_ignores_the_erasure_of_a_later_clone)
+     a_recovered_primary_ignores_the_erasure_of_a_later_clone, a_copy_keeps_its_log_until_it_has_searched_its_archive)
