@@ -217,7 +217,8 @@ void archiving_retention(dw_engine *e, struct retention_in *in) {
   const uint64_t least = KEPT_SEGMENTS * e->opt.segment_bytes;
   in->archive_bytes = e->tuned.retain_bytes > least ? e->tuned.retain_bytes : least;
   engine_lock(e);
-  in->archived = e->archiving.keeps_log ? 0 : e->archiving.archived.lsn;
+  in->archived = e->archiving.archived.lsn;
+  in->keeps_archived = e->archiving.keeps_log;
   engine_unlock(e);
 }
 

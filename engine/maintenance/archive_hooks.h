@@ -40,7 +40,7 @@ struct archived {
   char error[256];         /* of the last attempt; "" if it succeeded */
 };
 void engine_archived(dw_engine *, const struct archived *);
-/* While this is set, all log is retained as if it were not archived yet. */
+/* While this is set, archived log is retained like unarchived log. It does not delay the purge of an erasure. */
 void engine_archive_keep_log(dw_engine *, bool keeps);
 
 /* The archiver also stores some records outside the log, as soon as they are applied. After each successful check, it

@@ -61,9 +61,10 @@ dw_lsn retention_trim_lsn(const struct retention_in *in) {
       const bool overdue = plain && !young && in->now_ns - s->last_append_mono_ns >= PLAIN_FOR_CONSUMERS_NS;
       const bool for_absent =
           in->keep_for_absent && young && kept + s->bytes <= in->retain_bytes && (!plain || in->plain_needed);
-      const bool for_archive = unarchived(in, s) && kept + s->bytes <= in->archive_bytes;
-      const bool for_consumers = !overdue && kept + s->bytes <= in->consumer_bytes;
       const bool erased = in->erased && s->last_lsn <= in->erased;
+      const bool for_archive =
+          (unarchived(in, s) || (in->keeps_archived && !erased)) && kept + s->bytes <= in->archive_bytes;
+      const bool for_consumers = !overdue && kept + s->bytes <= in->consumer_bytes;
       if (!for_archive && (erased || (!for_absent && !for_consumers))) break; /* it and everything older */
       kept += s->bytes;
     }

@@ -13,6 +13,7 @@ struct retention_in {
   uint64_t lacking;        /* bytes to free from the log retained for disconnected followers and the archive */
   dw_lsn archived;         /* the last archived LSN */
   uint64_t archive_bytes;  /* unarchived log is retained up to this log size; 0 if there is no archive */
+  bool keeps_archived;     /* archived log is retained up to that size too, unless an erasure wants it gone */
   uint64_t consumer_bytes; /* this much of the newest log is retained for the change feed's named consumers */
   dw_lsn erased;           /* an erasure wants the log up to here gone, so only the archive retains it */
   dw_lsn plain;            /* the log up to here predates encryption, so consumers retain it only for a while */

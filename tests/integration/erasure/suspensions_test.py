@@ -410,7 +410,7 @@ def a_copied_follower_does_not_rely_on_a_primary_that_is_a_copy_too(primary, fol
         follower.await_log("has now caught up")
         await_("the key", lambda: follower.ask("GET", "customer") == SECRET)
     eventually("the search", lambda: primary.ask("GET", "customer"), lambda reply: "cannot tell why" in reply)
-    follower.await_finding("keys-suspended")
+    eventually("its own search", lambda: follower.ask("GET", "customer"), lambda reply: "it runs on older data" in reply)
     primary.kill()
     promote(follower)
     await_erased(follower)
