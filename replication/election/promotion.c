@@ -200,6 +200,8 @@ static uint64_t above_claim(uint64_t last, uint32_t min_term) {
 static void choose_epoch(struct promotion *p) {
   const uint64_t own = p->self.durable.epoch > p->self.promised_epoch ? p->self.durable.epoch : p->self.promised_epoch;
   uint64_t last = own;
+  const uint64_t recorded = p->cfg.coordinator_epoch;
+  if (p->cfg.force && recorded > own && epoch_plausible(recorded, own)) last = recorded;
   for (size_t i = 0; i < p->cfg.peers; i++) {
     const struct msg_fenced *m = &p->peer[i].last;
     if (!p->peer[i].known) continue;
@@ -575,6 +577,11 @@ static void asked_around(struct promotion *p) {
   }
   choose_epoch(p);
   p->phase = PROMOTING_SELF;
+  if (p->epoch < p->cfg.coordinator_epoch && !p->cfg.force && !p->cfg.min_term)
+    fail(p, DW_STALE,
+         "the coordinator records the newer epoch %llu, which this node and those that answer have missed. Start a "
+         "node that has it, or force the promotion, which can lose the writes of that epoch",
+         (ull)p->cfg.coordinator_epoch);
 }
 
 static uint64_t try_end_ns(const struct promotion *p) {

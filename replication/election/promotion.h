@@ -47,6 +47,7 @@ struct promotion_config {
   uint64_t max_lag_ms; /* 0: any */
   uint32_t min_term;   /* of the epoch; 0: the next one of what nodes know */
   bool was_last_primary; /* by the coordinator's record */
+  uint64_t coordinator_epoch; /* the newest one in that record, or 0; a primary with an older epoch must step down */
   uint64_t timeout_ns;
   uint32_t draw; /* random, for the epoch */
   /* The voters of the membership record, or NULL without one. Peer i is then voters->other[i], and the record's acks

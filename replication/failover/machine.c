@@ -651,6 +651,7 @@ void failover_report(const struct failover *f, uint64_t now_ns, struct failover_
                                 .lease_left_ms = f->valid_until_ns > now_ns ? (f->valid_until_ns - now_ns) / MS : 0,
                                 .term = f->seen && f->view.has_record ? f->view.record.term : 0,
                                 .failovers = f->failovers};
+  if (f->seen && f->view.has_record && !failover_stranger(f)) r->epoch = f->view.record.epoch;
   if (r->has_leader) {
     r->leader_node = f->view.leader.node_id;
     memcpy(r->leader, f->view.leader.address, sizeof r->leader);

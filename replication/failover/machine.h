@@ -281,6 +281,7 @@ struct failover_report {
   uint64_t database_bytes;
   uint64_t lease_left_ms; /* until this node's deadline */
   uint64_t term, leader_node, failovers;
+  uint64_t epoch; /* of this cluster's last primary, by the coordinator's record; 0 if unknown */
   uint64_t cooldown_left_ms;
   uint32_t failovers_left; /* until max_per_hour is reached; UINT32_MAX: there is no limit */
   char leader[FAILOVER_TEXT], leader_client[FAILOVER_TEXT];

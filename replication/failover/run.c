@@ -533,6 +533,7 @@ static bool hear(struct failover_run *r) {
   coordinator_health_report(&r->health, &report);
   pthread_mutex_lock(&r->mu);
   r->report = report;
+  if (r->engine) change_role_note_coordinator_epoch(r->engine, report.epoch);
   pthread_mutex_unlock(&r->mu);
   return report.state != FO_STOPPED;
 }
@@ -634,6 +635,7 @@ void failover_run_attach(struct failover_run *r, dw_engine *e, int rc, const cha
   if (rc == DW_OK) {
     engine_lease(e, 0, r->writes_until_ns, r->writes_acks); /* until the machine says more */
     engine_restrict(e, r->restricted ? r->opt.machine.acks : 0);
+    change_role_note_coordinator_epoch(e, r->report.epoch);
     r->engine = e;
   }
   /* A primary that was stopped in good order has noted that it follows, and opens so: then it asks for promises. */

@@ -327,6 +327,7 @@ struct node {
 
   pthread_mutex_t role_mu;
   struct role_request *asked; /* role_mu; not taken yet or under way */
+  _Atomic uint64_t coordinator_epoch; /* change_role_note_coordinator_epoch */
 
   pthread_mutex_t report_mu;
   struct node_report report;          /* report_mu */

@@ -93,6 +93,11 @@ int change_role_promote(dw_engine *e, const dw_promote_options *opt, bool was_la
   return role_call(e, &r);
 }
 
+void change_role_note_coordinator_epoch(dw_engine *e, uint64_t epoch) {
+  struct node *n = engine_replication(e);
+  if (n) n->coordinator_epoch = epoch;
+}
+
 bool change_role_is_promoting(dw_engine *e) {
   struct node *n = engine_replication(e);
   if (!n) return false;

@@ -15,6 +15,9 @@ int change_role_fetch(dw_engine *, const char *source);
 /* dw_promote for failover. If this node was the last primary, voters that have no data need not promise. */
 int change_role_promote(dw_engine *, const dw_promote_options *, bool was_last_primary);
 
+/* Reports the newest epoch that the coordinator records, so that no promotion begins an older one. Any thread. */
+void change_role_note_coordinator_epoch(dw_engine *, uint64_t epoch);
+
 /* Returns true while this node works on its own promotion, which may still fail. Any thread; takes short locks. */
 bool change_role_is_promoting(dw_engine *);
 

@@ -197,6 +197,7 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
                                  .max_lag_ms = opt->max_lag_ms,
                                  .min_term = opt->min_term,
                                  .was_last_primary = r->was_last_primary,
+                                 .coordinator_epoch = n->coordinator_epoch,
                                  .timeout_ns = (opt->timeout_ms ? opt->timeout_ms : PROMOTE_TIMEOUT_MS) * 1000000ull};
   struct candidate *c = NULL;
   if (rc == DW_OK) rc = check_start(n, opt->force);

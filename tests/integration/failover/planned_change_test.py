@@ -8,9 +8,9 @@ import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import clock
-from nodes import Etcd, dabbawal, peers, start_cluster
+from nodes import Etcd, dabbawal, patiently, peers, start_cluster, tool
 from processes import HOST, eventually
-from scenes import play
+from scenes import play, says
 from wan import Wan
 
 FOLLOWERS_WAIT_S = 2
@@ -48,6 +48,27 @@ def a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced(n1, n2, n
     switch_over(await_leader(n1), n2)
     n2.kill()
     await_leader(n1, n3)
+
+
+def a_forced_promotion_of_a_node_that_has_missed_two_terms_gets_the_lease(n1, n2, stale):
+    """Failover is paused, so that the node's own election cannot collide with the command."""
+    etcd = "--coordinator", f"etcd://{HOST}:{Etcd(n1.processes).start().http}", "--cluster-name", "shop"
+    start_cluster((n1, n2, stale), "--mode", "async", "--lease-ttl", "30s", *etcd)
+    await_leader(n1).await_followers(2)
+    stale.await_lsn("applied_lsn", n1.set("k", 1))
+    stale.stop()
+    for old, new in (n1, n2), (n2, n1):
+        old.await_followers(1)
+        dabbawal("switchover", old.resp, new.resp, "--timeout", "30s")
+        recorded = await_leader(new).status()["epoch"]
+    dabbawal("pause", *etcd)
+    n2.stop()
+    n1.stop()
+    stale.start().await_status("the record", lambda status: status["coordinator"]["paused"])
+    says(tool("promote", stale.resp, *patiently(stale)).stderr, "STALE", f"records the newer epoch {recorded}")
+    dabbawal("promote", stale.resp, "--force", *patiently(stale))
+    assert stale.status()["epoch"] > recorded
+    await_leader(stale)
 
 
 @clock.controlled()
@@ -97,4 +118,5 @@ def a_restarted_primary_waits_for_its_follower_and_then_refuses(primary, followe
 
 
 play(a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced, an_old_primary_that_restarts_leaves_the_lease_to_its_successor,
-     writes_wait_for_followers_after_a_promotion, a_restarted_primary_waits_for_its_follower_and_then_refuses)
+     writes_wait_for_followers_after_a_promotion, a_restarted_primary_waits_for_its_follower_and_then_refuses,
+     a_forced_promotion_of_a_node_that_has_missed_two_terms_gets_the_lease)

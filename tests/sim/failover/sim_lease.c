@@ -18,6 +18,7 @@
 #include "engine/lifecycle/identity.h"
 #include "replication/failover/machine_node.h"
 #include "replication/node/regions/regions_run.h"
+#include "replication/node/role/change_role.h"
 #include "tests/sim/failover/sim_fetch.h"
 #include "wal/base/status.h"
 
@@ -171,6 +172,7 @@ static bool hear(struct lease_run *r) {
   r->writes_until_ns = failover_writes_until(r->f, &r->writes_acks);
   if (r->n->state == NODE_UP) engine_lease(r->n->e, failover_serves_until(r->f), r->writes_until_ns, r->writes_acks);
   failover_report(r->f, now, &report);
+  if (r->n->state == NODE_UP) change_role_note_coordinator_epoch(r->n->e, report.epoch);
   return report.state != FO_STOPPED;
 }
 

@@ -88,6 +88,27 @@ START_TEST(an_unverified_vote_matters_only_if_the_verified_voters_are_too_few) {
 }
 END_TEST
 
+/* The claim in the second case is implausible, and must not use up the terms. */
+START_TEST(a_forced_promotion_begins_an_epoch_after_that_of_the_coordinator) {
+  struct promotion_config cfg = config(0, 1);
+  cfg.force = true;
+  cfg.coordinator_epoch = _i ? UINT64_MAX / 2 : epoch_next_term(2ull << 32, 99);
+  start(&cfg, 5, 10);
+  promise_self(5, 10);
+  ck_assert_uint_eq(epoch_term(promotion_epoch(&p)), _i ? 1 : 4);
+}
+END_TEST
+
+START_TEST(a_manual_promotion_fails_if_the_coordinator_records_a_newer_epoch) {
+  struct promotion_config cfg = config(1, 1);
+  cfg.mode = DW_ASYNC;
+  cfg.coordinator_epoch = epoch_next_term(2ull << 32, 99);
+  start(&cfg, 5, 10);
+  promotion_unreachable(&p, 0, "refused", 1);
+  failed(DW_STALE, "the coordinator records the newer epoch");
+}
+END_TEST
+
 /* The copy is the candidate in even cases, and its voter in odd ones. The third node is down in cases 0 to 3, of which
  * the last two are manual promotions. It is empty in cases 4 and 5. */
 START_TEST(a_failover_that_relies_on_a_copy_must_hear_all_voters) {
@@ -893,6 +914,8 @@ int main(void) {
   tcase_add_test(t, a_promotion_becomes_a_handover_if_the_cluster_depends_on_its_live_primary);
   tcase_add_loop_test(t, a_promotion_goes_on_if_the_primary_is_too_broken_to_hand_over, 0, 5);
   tcase_add_loop_test(t, an_unverified_vote_matters_only_if_the_verified_voters_are_too_few, 0, 2);
+  tcase_add_loop_test(t, a_forced_promotion_begins_an_epoch_after_that_of_the_coordinator, 0, 2);
+  tcase_add_test(t, a_manual_promotion_fails_if_the_coordinator_records_a_newer_epoch);
   tcase_add_loop_test(t, the_last_primary_needs_no_promises_from_empty_voters_if_all_others_promise, 0, 3);
   tcase_add_test(t, answers_to_nothing_change_nothing);
   suite_add_tcase(s, t);
