@@ -143,7 +143,7 @@ struct tenure {
   atomic_uint tail_features;            /* the flags of the blocks that were not applied when this node became primary. Read without mu */
   atomic_uint_fast64_t withheld_lsn;    /* withhold.h; 0 unless the data is withheld or suspended. Read without mu */
   char withheld_why[400];               /* constant while it is withheld */
-  enum withhold_evidence withheld_by;
+  bool withheld_lsn_is_exact;
   _Atomic(const char *) suspended_why;
   struct suspension own_suspension;
   enum suspension_cause upstream_cause; /* the worst one since the upstream node has caused a suspension */

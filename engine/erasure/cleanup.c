@@ -165,17 +165,22 @@ static int abort_if_erased(void *arg, const dw_prepared *p) {
   return rc == DW_CONFLICT ? discard(c->e, p) : rc == DW_NOT_FOUND ? DW_OK : rc; /* someone else may have aborted it */
 }
 
+static int scan_databases(struct cleanup *c, erasure_visit_fn visit) {
+  int rc = DW_OK;
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
+    c->ns = database_ns(db);
+    rc = cleanup_scan(c, (struct slice){0}, visit);
+  }
+  return rc;
+}
+
 static int delete_restored_keys(struct cleanup *c) {
-  int rc = erasure_set_count(c->set) ? prepared_each(c->e, NULL, abort_if_erased, c) : DW_OK;
+  const int rc = erasure_set_count(c->set) ? prepared_each(c->e, NULL, abort_if_erased, c) : DW_OK;
   /* The remaining transactions' keys stay. A delete may have to wait for one that holds a range. */
   if (rc == DW_OK && c->repair_epoch) key_restriction_set(c->e, RESTRICTION_SUSPENDED_COMMITS, false);
   c->decide = decide_restored_key;
   c->finish = bypass_merge_rules;
-  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
-    c->ns = database_ns(db);
-    rc = cleanup_scan(c, (struct slice){0}, visit_key);
-  }
-  return rc;
+  return rc ? rc : scan_databases(c, visit_key);
 }
 
 static int refuse_erased_key(void *arg, struct slice key, struct slice value) {
@@ -193,12 +198,8 @@ static int refuse_erased_lock(void *arg, const dw_prepared *p) {
 }
 
 static int check_no_keys(struct cleanup *c) {
-  int rc = prepared_each(c->e, NULL, refuse_erased_lock, c);
-  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
-    c->ns = database_ns(db);
-    rc = cleanup_scan(c, (struct slice){0}, refuse_erased_key);
-  }
-  return rc;
+  const int rc = prepared_each(c->e, NULL, refuse_erased_lock, c);
+  return rc ? rc : scan_databases(c, refuse_erased_key);
 }
 
 /* ---- prepared transactions that another cluster's erasure finds ------------------------------------- */

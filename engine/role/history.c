@@ -35,6 +35,11 @@ dw_history_gap history_gap_before(dw_engine *e, uint64_t *epoch) {
   return (dw_history_gap)found.gap;
 }
 
+uint64_t history_last_epoch(dw_engine *e) {
+  struct epoch_record last;
+  return engine_last_epochs(e, &last, 1) ? last.epoch : 0;
+}
+
 struct epoch_record history_last_copy(dw_engine *e) {
   struct epoch_record found = {0};
   engine_lock(e);

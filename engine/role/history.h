@@ -29,6 +29,7 @@ struct history_state {
 dw_history history_get(dw_engine *);
 /* Returns the last gap before the epoch, and sets *epoch to its first epoch. Both are 0 if none is known. */
 dw_history_gap history_gap_before(dw_engine *, uint64_t *epoch);
+uint64_t history_last_epoch(dw_engine *); /* 0 if the node has no data */
 /* Returns the last epoch that has begun on a copy. Its number is 0 if none is known. */
 struct epoch_record history_last_copy(dw_engine *);
 bool history_unverified(dw_engine *);          /* takes no lock */

@@ -74,7 +74,7 @@ static void update_suspension(dw_engine *e) {
 static void advise_if_left_suspended(dw_engine *e) {
   if (e->tenure.upstream_cause && !e->tenure.own_suspension.cause)
     engine_log(e, DW_LOG_ERROR,
-               "this primary's data may lack an erasure. If this log names that erasure next, follow that message. "
+               "this primary's data may lack an erasure. If it finds that erasure in its archive, it logs what to do. "
                "Otherwise switch over to a node that has the cluster's --archive, or run 'dabbawal declare-copy "
                "HOST:PORT' on this node to serve the keys, and repeat the cluster's lost erasures");
 }

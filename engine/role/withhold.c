@@ -14,6 +14,8 @@
 #define FILE_NAME "WITHHELD" /* one line: the LSN, and the reason for an operator */
 #define FILE_MAX_BYTES 4096u
 
+enum evidence { EVIDENCE_ARCHIVE, EVIDENCE_FOLLOWER, EVIDENCE_FILE };
+
 dw_lsn withhold_lsn(const dw_engine *e) {
   const dw_lsn lsn = e->tenure.withheld_lsn;
   return lsn == WITHHELD_LSN_SUSPENDED ? 0 : lsn;
@@ -21,17 +23,17 @@ dw_lsn withhold_lsn(const dw_engine *e) {
 
 bool withhold_has_exact_lsn(dw_engine *e) {
   engine_lock(e);
-  const bool is_exact = e->tenure.withheld_by == EVIDENCE_ARCHIVE;
+  const bool is_exact = e->tenure.withheld_lsn_is_exact;
   engine_unlock(e);
   return is_exact;
 }
 
-static void begin(dw_engine *e, dw_lsn lsn, const char *why, enum withhold_evidence evidence) {
+static void begin(dw_engine *e, dw_lsn lsn, const char *why, enum evidence evidence) {
   struct request_list done;
   request_list_init(&done);
   engine_lock(e);
   if ((evidence == EVIDENCE_FILE || is_primary(e)) && !withhold_lsn(e)) {
-    e->tenure.withheld_by = evidence;
+    e->tenure.withheld_lsn_is_exact = evidence == EVIDENCE_ARCHIVE;
     snprintf(e->tenure.withheld_why, sizeof e->tenure.withheld_why, "%s", why);
     e->tenure.withheld_lsn = least(lsn, WITHHELD_LSN_SUSPENDED - 1);
     engine_log(e, DW_LOG_ERROR, "this node refuses all reads and writes: %s", why);

@@ -13,8 +13,6 @@
 
 #include "engine/core/engine.h"
 
-enum withhold_evidence { EVIDENCE_ARCHIVE, EVIDENCE_FOLLOWER, EVIDENCE_FILE };
-
 /* A later cause is worse. */
 enum suspension_cause { CAUSE_NONE, CAUSE_UNREAD_ARCHIVE, CAUSE_MISSING_ERASURE };
 

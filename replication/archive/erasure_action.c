@@ -106,7 +106,7 @@ static bool ask_operator(struct erasure_check *c, const struct erasure_set *set)
   buf_free(&c->asked.bytes);
   erasure_set_sort_by_id(&all);
   c->asked = all;
-  if (has_new) c->asked_epoch = current_epoch(c->engine);
+  if (has_new) c->asked_epoch = history_last_epoch(c->engine);
   return has_new;
 }
 
@@ -169,7 +169,7 @@ static bool act_as_primary(struct erasure_check *c, struct lost_at_start *lost) 
   dw_engine *e = c->engine;
   const bool has_not_served = c->is_opening || (c->checks_opening && withhold_is_suspended(e));
   const bool applies = lost_count(lost) && (lost->by_copy || has_not_served || c->has_logged_failure);
-  const bool has_just_opened = c->checks_opening && epoch_term(c->opened_epoch) == epoch_term(current_epoch(e));
+  const bool has_just_opened = c->checks_opening && epoch_term(c->opened_epoch) == epoch_term(history_last_epoch(e));
   if (has_just_opened && (leave_to_operator(e, lost) || ((applies || lost->beyond_log) && leave_to_successor(e, lost))))
     return true;
   if (awaits_operator(c, lost, false) || (applies && !apply(c, lost))) return false;
@@ -197,7 +197,7 @@ static bool has_found_all(struct erasure_check *c) {
 static struct node_start describe_start(struct erasure_check *c, bool is_promoting) {
   const bool is_copy = c->is_candidate || history_unverified(c->engine);
   const bool is_primary = engine_is_primary(c->engine);
-  if (is_primary && !c->first_epoch) c->first_epoch = current_epoch(c->engine);
+  if (is_primary && !c->first_epoch) c->first_epoch = history_last_epoch(c->engine);
   return (struct node_start){.opened_epoch = c->opened_epoch,
                              .first_epoch = c->first_epoch,
                              .is_follower = !is_primary,
@@ -218,7 +218,7 @@ uint64_t erasure_check_act(struct erasure_check *c, bool has_searched) {
   if (withhold_check_role(e)) c->missing.len = 0;
   const bool may_hide_dispute = c->is_incomplete && erasure_set_count(&c->asked); /* its record may be damaged */
   if (lost_erasures_at_start(e, &c->missing, start, &lost) || (may_hide_dispute && !lost_count(&lost))) {
-    again_ns = RETRY_NS;
+    again_ns = ERASURE_RETRY_NS;
   } else if (lost.suspicious[0] && !start.may_lack_erasure) {
     suspect_rollback(c, &lost);
     again_ns = 1;
@@ -226,13 +226,13 @@ uint64_t erasure_check_act(struct erasure_check *c, bool has_searched) {
              may_be_unapplied(c)) {
     again_ns = POLL_NS;
   } else if (is_primary) {
-    again_ns = act_as_primary(c, &lost) ? 0 : RETRY_NS;
+    again_ns = act_as_primary(c, &lost) ? 0 : ERASURE_RETRY_NS;
     /* An archive that has never shown an erasure may not be the one that the former upstream node has searched. */
     if (!again_ns && has_found_all(c) && c->has_found_erasure && !lost.beyond_log && !lost.doubtful[0])
       withhold_end_upstream(e);
   } else if (lost.by_copy) { /* unless it is a copy, any later erasure ends this too, because it trims the log */
     if (!awaits_operator(c, &lost, start.is_copy)) suspend_for_erasure(c, APPLYING, false);
-    again_ns = RETRY_NS;
+    again_ns = ERASURE_RETRY_NS;
   } else if (lost.doubtful[0] && c->was_unverified && has_found_all(c)) {
     /* This copy has caught up with a primary that may be an undeclared copy, and that needs time to find that out. */
     (void)history_suspect_for(e, PRIMARY_SEARCH_NS); /* the mark holds even without its file */

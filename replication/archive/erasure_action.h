@@ -6,12 +6,7 @@
 #include "replication/archive/erasure_check.h"
 #include "wal/base/service/clock.h"
 
-#define RETRY_NS NS_PER_S
-
-static inline uint64_t current_epoch(dw_engine *e) {
-  struct epoch_record last;
-  return engine_last_epochs(e, &last, 1) ? last.epoch : 0;
-}
+#define ERASURE_RETRY_NS NS_PER_S
 
 /* Only that thread may call it. `has_searched` says that the last request has had a search that succeeded. Returns the
  * nanoseconds until the next attempt, or 0 if none is needed. Blocks. */

@@ -16,6 +16,7 @@
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
+#define NO_TERM UINT64_MAX
 #define FIRST_ANSWER_NS (3 * NS_PER_S)
 #define OPENING_SEARCH_NS (60 * NS_PER_S)
 #define REPAIR_POLL_NS (10 * NS_PER_S) /* between the looks of a node that serves despite an earlier failure */
@@ -139,7 +140,7 @@ static bool is_search_due(struct erasure_check *c, uint64_t request) {
 /* Returns false if the thread must end. */
 static bool await_work(struct erasure_check *c, uint64_t again_ns) {
   if (again_ns) return service_sleep(&c->thread, again_ns);
-  const uint64_t poll_ns = withhold_is_suspended(c->engine) ? RETRY_NS : REPAIR_POLL_NS;
+  const uint64_t poll_ns = withhold_is_suspended(c->engine) ? ERASURE_RETRY_NS : REPAIR_POLL_NS;
   return service_wait(&c->thread,
                       c->is_incomplete || c->watches ? env_mono_ns(engine_env(c->engine)) + poll_ns : UINT64_MAX);
 }
@@ -164,7 +165,7 @@ static void run(void *arg) {
       c->was_unverified |= was_unverified;
     set_phase(c, CHECK_ACTING);
     again_ns = erasure_check_act(c, c->searched == request);
-    if (c->searched < request) again_ns = RETRY_NS;
+    if (c->searched < request) again_ns = ERASURE_RETRY_NS;
     engine_archive_keep_log(c->engine, c->watches && again_ns); /* a repair needs the writes since the start */
     pthread_mutex_lock(&c->mu);
     c->phase = CHECK_IDLE;
@@ -177,18 +178,19 @@ static void run(void *arg) {
 
 /* ---- requests -------------------------------------------------------------------------------------- */
 
-/* Returns 0 on a follower. The first term counts as 1. */
+/* Returns NO_TERM on a follower. */
 static uint64_t own_term(dw_engine *e) {
-  return engine_is_primary(e) ? epoch_term(current_epoch(e)) + 1 : 0;
+  return engine_is_primary(e) ? epoch_term(history_last_epoch(e)) : NO_TERM;
 }
 
 /* The caller holds mu. */
 static void request_if_due(struct erasure_check *c, bool is_due) {
   const uint64_t gap_epoch = history_gap_epoch(c->engine);
   /* An empty node learns that its source is a copy before it has any data to judge. */
-  const bool is_unverified = history_unverified(c->engine) && current_epoch(c->engine);
+  const bool is_unverified = history_unverified(c->engine) && history_last_epoch(c->engine);
   const uint64_t term = own_term(c->engine);
-  if (is_due || gap_epoch != c->gap_epoch || (term && term != c->term) || (is_unverified && !c->is_unverified)) {
+  if (is_due || gap_epoch != c->gap_epoch || (term != NO_TERM && term != c->term) ||
+      (is_unverified && !c->is_unverified)) {
     c->requested++;
     service_wake(&c->thread);
   }
@@ -220,13 +222,13 @@ static void await_search(struct erasure_check *c, bool is_due, uint64_t reading_
 }
 
 void erasure_check_init(struct erasure_check *c, dw_engine *e, struct bucket *bucket) {
-  *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true};
+  *c = (struct erasure_check){.engine = e, .bucket = bucket, .is_opening = true, .term = NO_TERM};
   if (bucket) bucket->marker_absence = c->saved_absence = loss_load_marker_absence(e);
   c->has_used_archive = bucket && !is_new_archive(e);
   const uint64_t opened_epoch = erasures_opened_epoch(e); /* an election may have ended since then */
-  if (own_term(e) == epoch_term(opened_epoch) + 1) {
+  if (own_term(e) == epoch_term(opened_epoch)) {
     c->opened_epoch = c->first_epoch = opened_epoch;
-    c->term = epoch_term(opened_epoch) + 1;
+    c->term = epoch_term(opened_epoch);
   }
   c->is_cold = !c->opened_epoch; /* for a promotion that has begun before this service */
   c->has_found_erasure = c->has_used_archive && withhold_has_lacked(e) && withhold_may_lack_erasure(e);

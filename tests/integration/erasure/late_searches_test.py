@@ -24,7 +24,7 @@ def erase_with_a_fast_clock(clone):
     return erasure
 
 
-def await_dispute(node):
+def skip_to_the_dispute(node):
     reply = eventually("the search", lambda: clock.skip(10) or node.ask("GET", "customer"), lambda reply: reply != SECRET)
     says(reply or "the key is deleted", DISPUTED)
 
@@ -82,7 +82,7 @@ def a_serving_copy_disputes_the_erasure_of_an_older_clone_with_a_fast_clock(node
     node.freeze()
     erasure = erase_with_a_fast_clock(clone)
     node.thaw()
-    await_dispute(node)
+    skip_to_the_dispute(node)
     damaged.unlink()
     delete_disputed(erasure, node)
 
@@ -98,7 +98,7 @@ def a_serving_copy_whose_clock_jumps_disputes_the_erasure_of_an_older_clone(node
     erasure = erase_in(clone)
     clock.advance(DAY)
     node.thaw()
-    await_dispute(node)
+    skip_to_the_dispute(node)
     delete_disputed(erasure, node)
 
 
@@ -109,7 +109,7 @@ def a_serving_copy_with_a_slow_clock_disputes_its_own_erasure(node):
     clock.advance(-DAY)
     with damaged_record(erasure):
         overrule(node.start())
-    await_dispute(node)
+    skip_to_the_dispute(node)
     clock.skip(2 * DAY)
     await_search(node, erasure)
     says(node.ask("GET", "customer"), DISPUTED)

@@ -51,6 +51,13 @@ def await_served(node):
     eventually("the key", lambda: node.ask("GET", "customer"), lambda reply: reply == SECRET)
 
 
+def await_dispute(node, may_serve=False):
+    """Unless it may serve the key on the way, that is a failure."""
+    def is_final(reply):
+        return DISPUTED in str(reply) or (reply == SECRET and not may_serve)
+    says(eventually("the dispute", lambda: node.ask("GET", "customer"), is_final), DISPUTED)
+
+
 def promote(node):
     dabbawal("promote", node.resp, "--force", *patiently(node))
 
@@ -153,7 +160,7 @@ def delete_disputed(erasure, primary, *followers):
     primary.await_log(f"delete the object erasures/{erasure}")
     for node in (primary, *followers):
         node.await_finding("keys-suspended")
-        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
+        await_dispute(node, may_serve=True)
     await_record(erasure).unlink()
     for node in (primary, *followers):
         await_served(node)
@@ -162,7 +169,7 @@ def delete_disputed(erasure, primary, *followers):
 
 def confirm_the_dispute(primary, *followers):
     for node in (primary, *followers):
-        eventually("the dispute", lambda node=node: node.ask("GET", "customer"), lambda reply: DISPUTED in str(reply))
+        await_dispute(node, may_serve=True)
     dabbawal("declare-copy", primary.address)
     for node in (primary, *followers):
         await_erased(node)
