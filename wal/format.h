@@ -274,7 +274,7 @@ enum {
   EXT_SWEPT = 6,  /* no client asked for these deletes, the keys had expired or were evicted: engine/expiry/swept.h */
   EXT_LAST = EXT_SWEPT,
   EXT_DERIVED = 8, /* empty: a number was computed from a stored value, without an entry in EXT_ADDED */
-  EXT_MOVED_IN = 9, /* empty: the commit copies changes from another shard */
+  EXT_MOVED_IN = 9, /* empty: the commit copies changes from another shard, or completes that copy */
   EXT_MOVED_OUT = 10 /* empty: the commit deletes copies of keys that belong to another shard */
 };
 struct wal_ext {
@@ -297,6 +297,7 @@ int payload_next_commit(const uint8_t *payload, size_t n, size_t *off, struct wa
 int body_next_op(const uint8_t *body, size_t n, size_t *off, struct wal_op *);
 int commit_next_ext(const struct wal_commit *, size_t *off, struct wal_ext *);
 int ext_next_added(const struct wal_ext *, size_t *off, struct wal_added *);
+bool commit_has_extension(const struct wal_commit *, uint8_t type);
 /* Which operations of a commit are sums: begin, then ask for each in turn. What can't be read is taken for none. */
 struct added_walk {
   struct wal_ext ext;

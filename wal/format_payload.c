@@ -99,6 +99,13 @@ int commit_next_ext(const struct wal_commit *c, size_t *off, struct wal_ext *x) 
   return DW_OK;
 }
 
+bool commit_has_extension(const struct wal_commit *c, uint8_t type) {
+  struct wal_ext ext;
+  for (size_t at = 0; commit_next_ext(c, &at, &ext) == DW_OK;)
+    if (ext.type == type) return true;
+  return false;
+}
+
 /* The delta is zigzag-encoded, so that small values of either sign are short, and stored as two 32-bit varints. */
 size_t added_put(uint8_t out[WAL_ADDED_BYTES], const struct wal_added *a) {
   const uint64_t folded = (uint64_t)a->delta << 1 ^ (a->delta < 0 ? UINT64_MAX : 0);

@@ -7,6 +7,7 @@
 #include "dabbawal_admin.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
+#include "engine/log_readers/log_readers.h"
 #include "engine/role/withhold.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
@@ -147,25 +148,6 @@ bool erasures_follower_lacks_too(dw_engine *e, dw_lsn tail_lsn, struct erasure_e
 
 /* ---- applying them again --------------------------------------------------------------------------- */
 
-/* Begins at or shortly before the commit after `since_lsn`, and ends at the first error of `visit`. */
-static int visit_log(dw_engine *e, dw_lsn since_lsn, int (*visit)(void *, const struct wal_block *), void *arg) {
-  struct wal_cursor *cursor;
-  struct wal_block *block;
-  struct wal *wal = engine_log_enter(e, engine_generation(e));
-  if (!wal) return dw_fail(DW_STALE, "this node's log is being replaced");
-  int rc = wal_cursor_open_near(wal, since_lsn, &cursor);
-  if (rc == DW_OK) {
-    while (rc == DW_OK && (rc = wal_cursor_next(cursor, UINT64_MAX, &block)) == DW_OK) {
-      rc = visit(arg, block);
-      wal_block_unref(block);
-    }
-    if (rc == DW_NOT_FOUND) rc = DW_OK; /* the end of the log */
-    wal_cursor_close(cursor);
-  }
-  engine_log_leave(e);
-  return rc;
-}
-
 struct commit_time {
   dw_lsn lsn;
   uint64_t wall_ms;
@@ -180,7 +162,7 @@ static int find_commit_time(void *arg, const struct wal_block *b) {
 
 int erasures_commit_ms(dw_engine *e, dw_lsn lsn, uint64_t *ms) {
   struct commit_time t = {.lsn = lsn, .wall_ms = lsn ? UINT64_MAX : 0};
-  const int rc = lsn ? visit_log(e, lsn - 1, find_commit_time, &t) : DW_OK;
+  const int rc = lsn ? log_visit_blocks(e, lsn - 1, find_commit_time, &t) : DW_OK;
   *ms = t.wall_ms;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -193,7 +175,7 @@ static int find_later_writes(dw_engine *e, struct later_writes *w) {
   struct engine_positions now;
   engine_positions(e, &now);
   const dw_lsn since_lsn = w->start->start.lsn;
-  const int rc = since_lsn < now.oldest.lsn ? DW_NOT_FOUND : visit_log(e, since_lsn, note_later_writes, w);
+  const int rc = since_lsn < now.oldest.lsn ? DW_NOT_FOUND : log_visit_blocks(e, since_lsn, note_later_writes, w);
   if (rc != DW_NOT_FOUND && rc != DW_UNSUPPORTED) return rc;
   later_writes_set_unknown(w); /* the log begins after the start, or there are too many to note */
   return DW_OK;

@@ -233,6 +233,24 @@ static int read_log(struct wal *wal, dw_lsn lsn, struct log_batch *b) {
   return rc;
 }
 
+int log_visit_blocks(dw_engine *e, dw_lsn since_lsn, int (*visit)(void *, const struct wal_block *), void *arg) {
+  struct wal_cursor *cursor;
+  struct wal_block *block;
+  struct wal *wal = engine_log_enter(e, engine_generation(e));
+  if (!wal) return dw_fail(DW_STALE, "this node's log is being replaced");
+  int rc = wal_cursor_open_near(wal, since_lsn, &cursor);
+  if (rc == DW_OK) {
+    while (rc == DW_OK && (rc = wal_cursor_next(cursor, UINT64_MAX, &block)) == DW_OK) {
+      rc = visit(arg, block);
+      wal_block_unref(block);
+    }
+    if (rc == DW_NOT_FOUND) rc = DW_OK; /* the end of the log */
+    wal_cursor_close(cursor);
+  }
+  engine_log_leave(e);
+  return rc;
+}
+
 struct archive_read {
   const struct log_archive *archive;
   void *reader;

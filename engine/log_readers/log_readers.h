@@ -41,6 +41,10 @@ int log_position_at(dw_engine *, dw_lsn, dw_position *); /* also DW_STALE if its
 int log_position_snapshot(dw_engine *, const dw_position *within, dw_dropped *, dw_snapshot **, dw_position *);
 /* Returns the log's segments, which the caller frees, or NULL if there is no log or no memory. */
 struct wal_segment_info *log_list_segments(dw_engine *, size_t *n);
+/* Visits the log's blocks, including unapplied ones, from the commit after `since_lsn` or shortly before it. Returns
+ * the first error of `visit`, except for DW_NOT_FOUND, which only ends the walk. Blocks, and has the errors of the log.
+ */
+int log_visit_blocks(dw_engine *, dw_lsn since_lsn, int (*visit)(void *, const struct wal_block *), void *arg);
 
 #define LOG_BATCH_BLOCKS 1024u
 #define LOG_BATCH_BYTES (512u << 10) /* a batch ends with the block that exceeds it */

@@ -128,7 +128,7 @@ int engine_part(dw_engine *e, const struct engine_parting *p, struct engine_part
   if (rc == DW_OK && !kept.complete && !p->incomplete_will_do)
     rc = dw_fail(DW_DIVERGED,
                  "cannot save all commits that only this node has: its log was trimmed past LSN %llu, where the logs "
-                 "diverged. Run `dabbawal rejoin` to accept the loss",
+                 "diverged. See `dabbawal doctor`",
                  (ull)p->at.lsn);
   if (rc) return rc;
   struct wal_stat st;

@@ -31,6 +31,14 @@ void shard_map_copy(dw_engine *e, struct shard_map *out) {
   out->is_confirmed = out->count && shard_is_confirmed(e);
 }
 
+dw_lsn shard_last_gain(dw_engine *e) {
+  struct shard *s = shard_of(e);
+  pthread_mutex_lock(&s->mu);
+  const dw_lsn lsn = s->map ? s->map->last_gain : 0;
+  pthread_mutex_unlock(&s->mu);
+  return lsn;
+}
+
 void shard_listen(dw_engine *e, struct shard_listener *l) {
   struct shard *s = shard_of(e);
   pthread_mutex_lock(&s->mu);

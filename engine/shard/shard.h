@@ -39,6 +39,7 @@ struct shard_history shard_own_history(dw_engine *); /* takes the commit mutex *
 /* Copies the newest map in this node's log, which may be uncommitted. It is the one for redirecting clients. Takes a
  * short lock. `count` is 0 if the cluster is not a shard. */
 void shard_map_copy(dw_engine *, struct shard_map *out);
+dw_lsn shard_last_gain(dw_engine *); /* `last_gain` of that map, or 0 */
 /* Reads the applied map, which is the one for other shards and for operators. Has the errors of dw_get, except for
  * DW_NOT_FOUND. */
 int shard_map_read(dw_engine *, struct shard_map *out);

@@ -158,6 +158,7 @@ int shard_decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK) rc = shard_map_encode(m, &after);
   const bool is_same = slice_equal(buf_slice(&before), buf_slice(&after));
   if (rc == DW_OK && !(is_same && (is_repeatable(step) || !before.len))) rc = shard_map_put(v, m, out);
+  if (rc == DW_OK && step->kind == SHARD_READY) rc = batch_extend(out, EXT_MOVED_IN, NULL, 0); /* for rejoin.h */
   buf_free(&before);
   buf_free(&after);
   free(m);

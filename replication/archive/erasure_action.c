@@ -87,9 +87,9 @@ static void log_question(struct erasure_check *c, const struct erasure *r) {
     engine_log(c->engine, DW_LOG_ERROR,
                "this node lacks an archived erasure that another copy of the cluster may have stored. It was requested "
                "at %s. If a copy for tests has stored it, give that copy its own --archive, and delete the object "
-               "erasures/%s. If a node of this cluster has it, move the others' data directories aside, and let them "
-               "follow that node. To apply all such erasures that remain, run 'dabbawal declare-copy HOST:PORT' on the "
-               "running primary",
+               "erasures/%s. If a node of this cluster has it, promote that node with --force while the others run, "
+               "rejoin them, and replay their diverged writes. To apply all such erasures that remain, run 'dabbawal "
+               "declare-copy HOST:PORT' on the running primary",
                requested.text, id);
 }
 

@@ -17,6 +17,7 @@
 #include "engine/erasure/lost.h"
 #include "engine/role/history.h"
 #include "engine/role/withhold.h"
+#include "engine/shard/rejoin.h"
 #include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/node/bootstrap/archive_catch_up.h"
 #include "replication/node/departed.h"
@@ -384,12 +385,21 @@ static void on_truncate(struct node *n, const struct recv_action *a) {
   struct follow *f = n->follow;
   f->job = (struct follow_job){.n = n,
                                .task = TASK_CUT,
-                               .parting = {.at = a->truncate.pos, .peer_id = a->truncate.peer_id, .peer = f->upstream}};
+                               .parting = {.at = a->truncate.pos,
+                                           .peer_id = a->truncate.peer_id,
+                                           .peer = f->upstream,
+                                           .incomplete_will_do = a->truncate.incomplete_will_do}};
   job_on_log(n, "the upstream node is truncating its log; reconnect shortly");
 }
 
+/* Only an operator's rejoin may discard what a replay cannot restore. */
+static int check_discard(const struct follow_job *j) {
+  return j->parting.incomplete_will_do ? DW_OK : shard_check_rejoin(j->n->e, j->parting.at.lsn);
+}
+
 static int cut(struct follow_job *j) {
-  int rc = engine_replica_truncate(j->n->e, &j->parting);
+  int rc = check_discard(j);
+  if (rc == DW_OK) rc = engine_replica_truncate(j->n->e, &j->parting);
   if (rc == DW_NOT_FOUND) j->older = position_older_wal(engine_wal(j->n->e), &j->parting.at, NULL, &j->pos) == DW_OK;
   return rc;
 }
@@ -423,7 +433,8 @@ static int begin(struct ckpt_in *in, struct follow_job *j) {
 }
 
 static int part(struct follow_job *j) {
-  int rc = engine_part(j->n->e, &j->parting, NULL);
+  int rc = check_discard(j);
+  if (rc == DW_OK) rc = engine_part(j->n->e, &j->parting, NULL);
   if (rc != DW_NOT_FOUND) return rc;
   j->older = position_older_wal(engine_wal(j->n->e), &j->parting.at, &j->asked, &j->pos) == DW_OK;
   return j->older ? rc

@@ -468,7 +468,9 @@ static bool next_storage(struct receiver *r, struct recv_action *a) {
     *a = (struct recv_action){.type = RECV_APPEND, .append = {r->appending.blocks, r->appending.n}};
     break;
   case RS_SYNC: *a = (struct recv_action){.type = RECV_SYNC}; break;
-  case RS_TRUNCATE: *a = (struct recv_action){.type = RECV_TRUNCATE, .truncate = {r->cut, r->welcome.node_id}}; break;
+  case RS_TRUNCATE:
+    *a = (struct recv_action){.type = RECV_TRUNCATE, .truncate = {r->cut, r->welcome.node_id, r->cfg.rejoin_once}};
+    break;
   case RS_PART:
     *a = (struct recv_action){
         .type = RECV_PART,

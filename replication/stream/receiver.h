@@ -134,6 +134,7 @@ struct recv_action {
     struct {
       struct wal_pos pos;
       uint64_t peer_id;
+      bool incomplete_will_do;
     } truncate;
     struct {
       struct wal_pos pos;

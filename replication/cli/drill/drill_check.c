@@ -30,9 +30,7 @@ static void check_node(const struct drill_node *n, struct drill_lines *reasons) 
   if (!n->status)
     drill_lines_add(reasons, "%s does not answer: %s", n->name, n->error);
   else if (field_is(n->status, "primary_state", "refused"))
-    drill_lines_add(reasons,
-                    "the primary refuses %s as a follower. If their logs have diverged, run 'dabbawal rejoin %s'",
-                    n->name, n->address);
+    drill_lines_add(reasons, "the primary refuses %s as a follower; see 'dabbawal doctor %s'", n->name, n->address);
   else if (field_false(coordinator_of(n), "reachable"))
     drill_lines_add(reasons, "%s cannot reach etcd", n->name);
   else if (field_find(n->status, "problems", "problem", "store-damaged"))

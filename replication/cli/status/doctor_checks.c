@@ -8,6 +8,7 @@
 #include "replication/cli/status/doctor_internal.h"
 #include "replication/cli/status/doctor_regions.h"
 
+#define REJOIN_HELP "docs/operations/troubleshooting.md#a-node-does-not-rejoin"
 #define COMMAND(d, f, ...) COMMANDS_ADD(&(f)->commands, (d)->findings->options, __VA_ARGS__)
 
 static void add_query_error(struct finding *f, const struct doctor_node *n) {
@@ -67,12 +68,12 @@ static bool lacks_regional_votes(const struct diagnosis *d, const cJSON *status)
   return voter_group_is_quorum(&silent, &all);
 }
 
-/* A node that has followed a rolled-back primary has the newest epoch, but not the newest writes. */
-static const struct doctor_node *unsuspended_rival(const struct diagnosis *d, const struct doctor_node *best) {
-  if (!doctor_has_problem(best, "keys-suspended")) return NULL;
+/* A rolled-back primary and its followers have the newest epoch, but not the newest writes. */
+static const struct doctor_node *intact_rival(const struct diagnosis *d, const struct doctor_node *best) {
   EACH_NODE(n, d) {
-    if (has_usable_log(n) && field_is(n->status, "role", "follower") && !doctor_has_problem(n, "keys-suspended"))
-      return n;
+    if (n == best || !has_usable_log(n) || !field_is(n->status, "role", "follower")) continue;
+    const struct rejoin_risk risk = doctor_rejoin_risk(n->status, best->status);
+    if (risk.has_erasure || risk.has_slots || risk.has_sync_writes) return n;
   }
   return NULL;
 }
@@ -83,7 +84,7 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
   const cJSON *coordinator = field_object(best->status, "coordinator");
   const double need = field_number(quorum, "promises_needed");
   const bool by_region = field_uses_regions(best->status) && !field_is(best->status, "mode", "async");
-  const struct doctor_node *rival = unsuspended_rival(d, best);
+  const struct doctor_node *rival = intact_rival(d, best);
   double promises = 1;
   bool fetches = false;
   cJSON_ArrayForEach(one, peers) {
@@ -95,11 +96,10 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
                 field_has_record(best->status) ? "voters" : "nodes", best->name,
                 fetches ? ", except for a node with priority 0, from which it would fetch the missing commits" : "");
   if (rival) {
-    sentences_add(
-        f->advice,
-        "Node %s has suspended its keys, and node %s has not, so the latter may have writes and erasures that "
-        "a rollback has removed from the former. Read the old primary's log before you promote one",
-        best->name, rival->name);
+    sentences_add(f->advice,
+                  "Node %s may have been rolled back, and node %s may have writes and erasures that node %s lacks. "
+                  "Read the old primary's log before you promote one, and see " REJOIN_HELP,
+                  best->name, rival->name, best->name);
   } else if (peers && !peers->child && !field_has_record(best->status)) {
     sentences_add(
         f->advice,
@@ -154,7 +154,8 @@ static void look_for_primary(struct diagnosis *d) {
     sentences_add(
         f->advice,
         "Check again, because a failover may have just happened. If this persists, keep clients away from the primary "
-        "with the lower epoch and run 'dabbawal rejoin' on it. Commits that only that node has are saved to files");
+        "with the lower epoch and run 'dabbawal rejoin' on it. Commits that only that node has are saved to files if "
+        "they are still in its log");
   } else if (!d->leaders && !doctor_find_connected_follower(d)) {
     const struct doctor_node *best = longest_log(d);
     f = findings_add(d->findings, "no-primary", FINDING_CRITICAL, "", "The cluster has no primary, so writes fail");
@@ -258,13 +259,56 @@ static void look_at_node(struct diagnosis *d, const struct doctor_node *n) {
 }
 
 /* The primary cannot tell a stopped follower from one that replicates from elsewhere, but the doctor can. */
+static void correct_absence(struct finding *f) {
+  f->advice[0] = '\0';
+  sentences_add(f->advice, "The node is running but does not replicate from the primary. See the other issues of "
+                           "that node in this report");
+}
+
+/* A rejoin replaces the node's data, and the node cannot tell from its own status whether that loses any. */
+static void warn_of_rejoin(struct finding *f, struct rejoin_risk risk) {
+  const bool may_be_intact = risk.has_erasure || risk.has_slots, loses = risk.last_lost_lsn > 0;
+  if (may_be_intact || loses) {
+    f->advice[0] = '\0';
+    f->commands.count = 0;
+  }
+  if (may_be_intact) sentences_add(f->advice, "Do not rejoin this node yet");
+  if (risk.has_erasure)
+    sentences_add(f->advice, "The primary has suspended its keys, so it may have been rolled back. This node may have "
+                             "erasures and writes that the primary lacks");
+  if (risk.has_slots)
+    sentences_add(f->advice,
+                  "This node has received slots in a move that the primary lacks, and may have the only copy of their "
+                  "keys. A replay cannot restore those keys");
+  if (loses)
+    sentences_add(f->advice, "A rejoin would lose LSNs %.0f to %.0f, which this node's log no longer has%s",
+                  risk.shared_lsn + 1, risk.last_lost_lsn,
+                  may_be_intact ? "" : ". Export its data directory, and then run 'dabbawal rejoin'");
+  else if (risk.has_sync_writes)
+    sentences_add(f->advice,
+                  "The primary lacks committed writes, although a failover in sync mode loses only asynchronous ones");
+  if (may_be_intact)
+    sentences_add(f->advice, "To keep this node's data, see " REJOIN_HELP);
+  else if (loses || risk.has_sync_writes)
+    sentences_add(f->advice, "If the primary was rolled back, keep this node's data instead; see " REJOIN_HELP);
+  else if (risk.shared_lsn < 0)
+    sentences_add(f->advice, "The doctor could not check whether a rejoin would lose commits");
+}
+
+/* With --auto-rejoin, a diverged node is only "not-following" while the primary refuses to send it a checkpoint. */
+static bool leads_to_rejoin(const struct finding *f, const struct doctor_node *n, struct rejoin_risk risk) {
+  if (strcmp(f->name, "not-following") == 0)
+    return risk.has_erasure && risk.shared_lsn >= 0 && field_number(n->status, "commit_lsn") > risk.shared_lsn;
+  return strcmp(f->name, "fenced") == 0 || (strcmp(f->name, "refused") == 0 && f->commands.count);
+}
+
 static void correct_advice(struct diagnosis *d) {
   for (struct finding *f = d->findings->at; f < d->findings->at + d->findings->count; f++) {
     const struct doctor_node *n = doctor_node_by_id(d, f->about);
-    if (strcmp(f->name, "follower-away") != 0 || !n || !n->status) continue;
-    f->advice[0] = '\0';
-    sentences_add(f->advice, "The node is running but does not replicate from the primary. See the other issues of "
-                             "that node in this report");
+    if (!n || !n->status) continue;
+    const struct rejoin_risk risk = doctor_rejoin_risk(n->status, d->leader ? d->leader->status : NULL);
+    if (strcmp(f->name, "follower-away") == 0) correct_absence(f);
+    if (leads_to_rejoin(f, n, risk)) warn_of_rejoin(f, risk);
   }
 }
 

@@ -23,6 +23,17 @@ const struct doctor_node *doctor_find_connected_follower(const struct diagnosis 
 const char *doctor_listen_address(const struct diagnosis *, const struct doctor_node *); /* "" if unknown */
 const char *doctor_setting(const struct doctor_node *, const char *name);                /* "" if unknown */
 
+/* What replacing a node's data with the primary's would cost. */
+struct rejoin_risk {
+  double shared_lsn;    /* the last one that both logs share, or FIELD_UNKNOWN */
+  double last_lost_lsn; /* the last of the later commits that the node's log no longer has, or 0 */
+  /* These are signs that the primary was rolled back. They say what only the node may have. */
+  bool has_erasure;     /* the primary has suspended its keys, and the node has not */
+  bool has_slots;       /* the keys of a finished move */
+  bool has_sync_writes; /* commits in sync mode, although the primary's promotion was not forced */
+};
+struct rejoin_risk doctor_rejoin_risk(const cJSON *status, const cJSON *primary); /* `primary` may be NULL */
+
 /* Returns the text that identifies the node in a suggested --restart or --remove: its name if that is unique and
  * shorter than its id, and otherwise its id. */
 const char *doctor_node_argument(const struct diagnosis *, const struct doctor_node *);

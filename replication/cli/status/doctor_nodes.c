@@ -75,6 +75,39 @@ const char *doctor_noun(const char *list) {
   return strchr(list, ',') ? "nodes" : "node";
 }
 
+/* ---- comparing two logs ---- */
+
+/* Two logs are identical up to the point where either of them ends the last epoch that they share. */
+static double shared_lsn(const cJSON *status, const cJSON *primary) {
+  const cJSON *list = field_list(status, "epochs");
+  double shared = FIELD_UNKNOWN;
+  size_t left = 64; /* twice as many as a status lists */
+  for (const cJSON *one = list ? list->child : NULL; one && left--; one = one->next) {
+    const double epoch = field_number(one, "epoch"), ours = field_end_of_epoch(status, epoch),
+                 theirs = field_end_of_epoch(primary, epoch);
+    if (epoch > 0 && theirs >= 0) shared = ours < theirs ? ours : theirs;
+  }
+  return shared;
+}
+
+static bool is_suspended(const cJSON *status) {
+  return field_find(status, "problems", "problem", "keys-suspended") != NULL;
+}
+
+/* An empty log has the oldest LSN 0. A rejoin replaces only the data of a node with an older epoch. */
+struct rejoin_risk doctor_rejoin_risk(const cJSON *status, const cJSON *primary) {
+  const cJSON *history = field_object(primary, "history");
+  const double oldest = field_number(status, "oldest_lsn"), shared = shared_lsn(status, primary);
+  const double trimmed = oldest == 0 ? field_number(status, "written_lsn") : oldest - 1;
+  const bool was_forced = field_is(history, "gap", "forced") && field_number(history, "gap_lsn") >= shared;
+  struct rejoin_risk risk = {.shared_lsn = shared, .has_erasure = is_suspended(primary) && !is_suspended(status)};
+  if (shared < 0 || field_number(status, "epoch") >= field_number(primary, "epoch")) return risk;
+  risk.last_lost_lsn = trimmed > shared ? trimmed : 0;
+  risk.has_slots = field_number(field_object(status, "sharding"), "last_gain_lsn") > shared;
+  risk.has_sync_writes = field_is(status, "mode", "sync") && field_number(status, "commit_lsn") > shared && !was_forced;
+  return risk;
+}
+
 /* ---- building the list ---- */
 
 static struct doctor_node *add_node(struct diagnosis *d, const char *id, const char *address) {

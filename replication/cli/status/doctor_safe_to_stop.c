@@ -318,36 +318,13 @@ static void weigh_meanwhile(const struct question *q, const struct others *o) {
 
 /* ---- rules for removing a follower ---- */
 
-/* Returns the LSN at which this epoch ends in the node's log, or FIELD_UNKNOWN if the status does not list the
- * epoch. */
-static double end_of_epoch(const cJSON *status, double epoch) {
-  const cJSON *one, *list = field_list(status, "epochs");
-  cJSON_ArrayForEach(one, list) {
-    if (field_number(one, "epoch") == epoch)
-      return one->next ? field_number(one->next, "start_lsn") : field_number(status, "written_lsn");
-  }
-  return FIELD_UNKNOWN;
-}
-
-/* Two logs are identical up to the point where either of them ends the last epoch that they share. */
-static double shared_lsn(const cJSON *status, const cJSON *primary) {
-  const cJSON *list = field_list(status, "epochs");
-  double shared = FIELD_UNKNOWN;
-  size_t left = 64; /* twice as many as a status lists */
-  for (const cJSON *one = list ? list->child : NULL; one && left--; one = one->next) {
-    const double epoch = field_number(one, "epoch"), ours = end_of_epoch(status, epoch),
-                 theirs = end_of_epoch(primary, epoch);
-    if (epoch > 0 && theirs >= 0) shared = ours < theirs ? ours : theirs;
-  }
-  return shared;
-}
-
 /* @stop (restart: no effect, remove: not safe): The node has unreplicated writes saved in `diverged/`, has commits
  *   that the primary lacks, or is a [delayed follower with a stop
  *   point](docs/operations/backup/delayed-follower.md). */
 static void weigh_only_copy(const struct question *q) {
   const cJSON *s = q->x->status;
-  const double written = field_number(s, "written_lsn"), shared = shared_lsn(s, q->primary);
+  const struct rejoin_risk risk = doctor_rejoin_risk(s, q->primary);
+  const double written = field_number(s, "written_lsn"), shared = risk.shared_lsn;
   const bool same_history =
       doctor_follows(q->x) && (gets_log(q->entry) || field_number(s, "epoch") == field_number(q->primary, "epoch"));
   if (field_number(s, "diverged_files") > 0)
@@ -362,10 +339,10 @@ static void weigh_only_copy(const struct question *q) {
         "The node is a delayed follower, so after its removal you can no longer use its older data to undo a mistake");
   if (same_history || written == 0) return;
   if (shared >= 0 && written > shared)
-    weigh(q, SAFETY_NO,
-          "The node's log has LSNs %.0f to %.0f, which the primary does not have. Run 'dabbawal rejoin' first to save "
-          "those commits to files",
-          shared + 1, written);
+    weigh(q, SAFETY_NO, "The node has LSNs %.0f to %.0f, which the primary does not have%s", shared + 1, written,
+          risk.last_lost_lsn > 0 || risk.has_erasure || risk.has_slots
+              ? ""
+              : ". Run 'dabbawal rejoin' first to save those commits to files");
   else if (shared < 0 || written < 0 || field_is(s, "primary_state", "refused"))
     weigh(q, SAFETY_UNKNOWN,
           "The node is not replicating, and its log may have commits that the primary does not have");

@@ -302,8 +302,8 @@ static void node_lines(FILE *f, const cJSON *o) {
             number_of(o, "diverged_commits", a), number_of(o, "diverged_files", b));
   if (follower && strcmp(text_of(o, "primary_state"), "refused") == 0 &&
       field_link_end(o, "primary_reason", text_of(o, "error")) == LINK_END_DIVERGED)
-    fprintf(f, "  DIVERGED this node serves stale data; run dabbawal rejoin to save its extra commits to files and "
-               "resume replication\n");
+    fprintf(f, "  DIVERGED this node serves stale data; run dabbawal rejoin to resume replication, but first let "
+               "dabbawal doctor check that its extra commits can be saved\n");
   if (is_true(o, "write_stalled")) fprintf(f, "  the store is stalling writes until compaction catches up\n");
   if (!problem_lines(f, o) && *text_of(o, "error") && strcmp(text_of(o, "error"), "?") != 0)
     fprintf(f, "  error    %s\n", text_of(o, "error"));

@@ -217,8 +217,8 @@ cli_table cli_diverged = {
 cli_table cli_rejoin = {
   {"rejoin", NULL, "HOST:PORT", 1, 1, run_rejoin, CLI_ACTS | CLI_DIALS, "make a diverged node a follower again",
    "Makes a node follow the primary again after it has applied writes that the primary does not have. The node saves "
-   "those writes in DIR/diverged and then replaces its data with the primary's. The command waits until the node is "
-   "replicating.",
+   "those writes in DIR/diverged if its log still has them, which `dabbawal doctor` checks. It then replaces its data "
+   "with the primary's. The command waits until the node is replicating.",
    FLAGS(OPTION("--primary", "HOST:PORT", flag.primary,
                 "the primary's --listen port; by default, the node's current upstream"),
          OPTION("--timeout", "TIME", flag.timeout, "how long to wait for the node to start replicating [10m]"))},

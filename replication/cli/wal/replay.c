@@ -46,6 +46,7 @@
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 60000u
@@ -365,12 +366,27 @@ static int check_slots(const char *address, const struct slot_set *written) {
   return rc;
 }
 
+/* A node keeps its file if it is promoted after an unfinished rejoin. A router, and a user who may not read the status,
+ * get no epochs. */
+static int check_not_in_history(const char *address, const struct diverged_header *h) {
+  char cluster[33];
+  cJSON *status = NULL;
+  hash128_hex(&h->cluster_id, cluster);
+  (void)cli_request_json(address, TIMEOUT_MS, "DW.STATUS", &status);
+  const bool has_all =
+      field_is(status, "cluster_id", cluster) && field_end_of_epoch(status, (double)h->end.epoch) >= (double)h->end.lsn;
+  cJSON_Delete(status);
+  return has_all ? dw_fail(DW_CONFLICT, "nothing was written: the primary's history already has the file's commits")
+                 : DW_OK;
+}
+
 static int replay_file(const char *file, const struct replay_options *o) {
   struct replay_plan x = {0};
   struct replay_tokens names = {0};
   struct replay *r = calloc(1, sizeof *r);
   char *address = cli_node(o->to);
   int rc = !address ? DW_INVALID : r ? replay_walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
+  if (rc == DW_OK) rc = check_not_in_history(address, &names.header);
   if (rc == DW_OK) rc = check_slots(address, &names.slots);
   if (rc == DW_OK && r) {
     *r = (struct replay){.plan = &x, .names = &names, .report = {.options = o, .counters = &x.counters}, .ns = NS_USER};
@@ -396,6 +412,10 @@ static int replay_file(const char *file, const struct replay_options *o) {
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->report.written,
            o->dry_run ? "would be written" : "written", (ull)r->report.same, (ull)r->report.left);
     if (r->planned.commits) printf("%llu commits name erased keys, which were skipped\n", (ull)r->planned.commits);
+    if (names.copied)
+      printf("%llu commits of a slot move were skipped. An unfinished move copies those keys again. If the move had "
+             "finished, restore the missing keys from the archive\n",
+             (ull)names.copied);
     if (r->report.contested)
       printf("%llu counters were skipped because both primaries may have incremented them; correct them by hand\n",
              (ull)r->report.contested);

@@ -286,16 +286,18 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
   for (dw_lsn lsn = b->h.first_lsn; rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; lsn++) {
     if (lsn <= w->shared_lsn && !commit_is_staged_part(&c)) continue;
-    if (cli_has_extension(&c, EXT_MOVED_IN) || cli_has_extension(&c, EXT_MOVED_OUT)) continue; /* the move repeats it */
+    if (!w->names->whole) w->names->copied += commit_has_extension(&c, EXT_MOVED_IN);
+    if (commit_has_extension(&c, EXT_MOVED_IN) || commit_has_extension(&c, EXT_MOVED_OUT))
+      continue; /* the move repeats it */
     if (!w->names->whole) print_ranges(lsn, &c);
     if (!w->names->whole && !cli_commit_cause(&c)) note_slots(w->names, &c);
     if (!w->names->whole && (rc = note_ended_reservations(w->names, &c))) break;
     if (upgrades_format(&c)) w->names->upgrade_lsn = lsn;
-    if ((rc = look_at_name(w, lsn, &c, &walked)) || !walked || cli_has_extension(&c, EXT_SWEPT)) continue;
+    if ((rc = look_at_name(w, lsn, &c, &walked)) || !walked || commit_has_extension(&c, EXT_SWEPT)) continue;
     if ((rc = replay_strip_erased(w->names->erased, lsn, w->tag, &c, &w->stripped)) || was_merged(w, &c)) continue;
     const struct store_body body = {c.body, c.body_bytes, c.op_count};
     struct v2_bodies made;
-    w->hides_increments = !w->tag || lsn < w->names->upgrade_lsn || cli_has_extension(&c, EXT_DERIVED);
+    w->hides_increments = !w->tag || lsn < w->names->upgrade_lsn || commit_has_extension(&c, EXT_DERIVED);
     rc = find_sums(w, &c);
     if (rc) break;
     struct v2_keys skipped = {0}; /* a later range delete must not find them */
@@ -313,6 +315,7 @@ int replay_walk(const char *path, struct replay_tokens *names, replay_step_fn fn
   struct wal_block *b;
   int rc = diverged_open(env_posix(), path, &h, &f);
   if (rc) return rc;
+  names->header = h;
   struct walk w = {.names = names, .shared_lsn = h.from.lsn, .tag = h.value_tag, .fn = fn, .arg = arg};
   while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
     if (b->h.kind == BLOCK_COMMITS) rc = walk_block(&w, b);

@@ -3,6 +3,7 @@
 #define DW_CLI_WAL_REPLAY_WALK_H
 
 #include "engine/collections/changes.h"
+#include "engine/role/diverged.h"
 #include "engine/shard/slots.h"
 #include "engine/txn/token_internal.h"
 #include "replication/cli/wal/replay_erased.h"
@@ -49,6 +50,8 @@ struct replay_tokens {
   size_t n, cap;
   struct treap_node *ended;             /* the ids of the reservations that end in the file */
   struct slot_set slots;                /* of the keys that clients have written in the file */
+  uint64_t copied;                      /* the commits of moves to this shard */
+  struct diverged_header header;        /* of the file */
   bool whole;                           /* pass 0 has finished */
   dw_lsn upgrade_lsn;                   /* of the upgrade to format 2, if the file has it */
   const struct replay_erasures *erased; /* what later passes leave out */

@@ -169,13 +169,6 @@ void cli_print_deadline(uint64_t ms) {
   print_time(ms);
 }
 
-bool cli_has_extension(const struct wal_commit *c, uint8_t type) {
-  struct wal_ext ext;
-  for (size_t at = 0; commit_next_ext(c, &at, &ext) == DW_OK;)
-    if (ext.type == type) return true;
-  return false;
-}
-
 static void print_slice(struct slice s, bool whole) {
   putchar(' ');
   cli_print_bytes(s.data, s.n, whole);
@@ -270,9 +263,9 @@ static int is_erased(const struct dump *d, const struct change *c, struct data_a
 }
 
 const char *cli_commit_cause(const struct wal_commit *c) {
-  if (cli_has_extension(c, EXT_MOVED_IN)) return "copied from another shard";
-  if (cli_has_extension(c, EXT_MOVED_OUT)) return "belongs to another shard";
-  return cli_has_extension(c, EXT_SWEPT) ? "expired or evicted" : NULL;
+  if (commit_has_extension(c, EXT_MOVED_IN)) return "copied from another shard";
+  if (commit_has_extension(c, EXT_MOVED_OUT)) return "belongs to another shard";
+  return commit_has_extension(c, EXT_SWEPT) ? "expired or evicted" : NULL;
 }
 
 static int print_commits(struct dump *d, const struct block_header *h, const uint8_t *raw, size_t n) {

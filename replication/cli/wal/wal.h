@@ -11,7 +11,6 @@ int cli_dump_diverged(const struct diverged_header *, const struct wal_block *, 
 void cli_print_bytes(const uint8_t *, size_t n, bool whole); /* quoted, escaped; cut unless whole */
 void cli_print_database(uint8_t ns);                         /* "(db 3) "; nothing for database 0 */
 void cli_print_deadline(uint64_t ms);                        /* " until 2030-01-01T00:00:00.000Z"; nothing for 0 */
-bool cli_has_extension(const struct wal_commit *, uint8_t type);
 /* Returns a static text that says why no client has asked for the commit, or NULL if one has. */
 const char *cli_commit_cause(const struct wal_commit *);
 

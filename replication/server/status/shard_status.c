@@ -111,6 +111,7 @@ int shard_status_get(dw_engine *e, struct shard_status *out) {
   out->count = 0;
   if (!shard_in_use(e)) return DW_OK;
   out->excess_slots = shard_peers_excess_slots(e);
+  out->last_gain_lsn = shard_last_gain(e);
   const int rc = dw_shard_status_get(e, &out->own);
   return rc == DW_OK ? dw_shard_list(e, out->at, DW_MAX_SHARDS, &out->count) : rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -130,10 +131,12 @@ static bool add_shard(cJSON *list, const dw_shard *s) {
 }
 
 /* @status sharding.excess_slots (number): The served slots beyond 16,384. Only primaries count them.
+ * @status sharding.last_gain_lsn (number): The LSN at which this shard has last received slots, or 0.
  * @status sharding.move (object): The moves to this shard. Only the primary carries them out.
  * @status sharding.shards (array): All shards, as this node sees them. */
 bool shard_status_json_fill(cJSON *o, const struct shard_status *s) {
   if (!json_fields(o, shard_fields, &s->own) || !json_u64(o, "excess_slots", s->excess_slots) ||
+      !json_u64(o, "last_gain_lsn", s->last_gain_lsn) ||
       !json_fields(cJSON_AddObjectToObject(o, "move"), shard_move_fields, &s->own))
     return false;
   cJSON *list = cJSON_AddArrayToObject(o, "shards");

@@ -9,6 +9,7 @@ struct shard_status {
   size_t count; /* 0 if the cluster is not a shard, or memory has run out */
   dw_shard_status own;
   uint32_t excess_slots; /* as in shard_peers_excess_slots */
+  dw_lsn last_gain_lsn;
   dw_shard at[DW_MAX_SHARDS];
 };
 extern const struct field_spec shard_fields[], shard_move_fields[]; /* of dw_shard_status */

@@ -119,6 +119,15 @@ bool field_held_back(const cJSON *coordinator) {
   return text_begins(coordinator, "decision", "held-back");
 }
 
+double field_end_of_epoch(const cJSON *status, double epoch) {
+  const cJSON *one, *list = field_list(status, "epochs");
+  cJSON_ArrayForEach(one, list) {
+    if (field_number(one, "epoch") == epoch)
+      return one->next ? field_number(one->next, "start_lsn") : field_number(status, "written_lsn");
+  }
+  return FIELD_UNKNOWN;
+}
+
 bool field_uses_regions(const cJSON *status) {
   return field_number(field_object(status, "membership"), "ack_regions") > 0;
 }

@@ -41,6 +41,8 @@ enum link_end field_link_end(const cJSON *, const char *field, const char *text)
 bool field_failover_is(const cJSON *status, const char *state); /* a value of `failover_state` */
 bool field_failover_may_lose(const cJSON *status);
 bool field_held_back(const cJSON *coordinator); /* there is no primary, and the node is not a candidate */
+/* Returns the LSN at which this epoch ends in the node's log, or FIELD_UNKNOWN if the status does not list it. */
+double field_end_of_epoch(const cJSON *status, double epoch);
 
 bool field_uses_regions(const cJSON *status); /* the cluster setting ack-regions is 1 or more */
 /* Returns true if the node knows that the cluster has continued without this region. */

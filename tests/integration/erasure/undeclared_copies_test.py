@@ -1,6 +1,7 @@
 """Tests clusters that were rolled back without a declaration.   usage: undeclared_copies_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan
 
+import pathlib
 import shutil
 import sys
 
@@ -9,8 +10,8 @@ import clock
 from markers import archive_flags, await_complete, await_record, erase
 from nodes import await_settled, dabbawal, faked_clock, patiently, peers, tool
 from processes import await_, eventually
-from rollbacks import (DISPUTED, SECRET, SUSPENDED, archive_away, await_erased, cluster_with_an_erasure, confirm_the_dispute, copy_all, delete_disputed,
-                       erase_in_clone, erased_since_the_copy, hide_the_copy, older_follower, promote, recover_twice, roll_back, start_all)
+from rollbacks import (SECRET, SUSPENDED, archive_away, await_dispute, await_erased, await_served, cluster_with_an_erasure, confirm_the_dispute, copy_all,
+                       delete_disputed, erase_in_clone, erased_since_the_copy, hide_the_copy, older_follower, promote, recover_twice, roll_back, start_all)
 from scenes import play, says
 from shard_cluster import Shards
 
@@ -24,10 +25,6 @@ def hide_the_rollback(primary, *followers):
 def await_suspension(node):
     node.await_finding("keys-suspended")
     says(node.ask("GET", "customer"), *SUSPENDED)
-
-
-def await_dispute(node):
-    says(eventually("the dispute", lambda: node.ask("GET", "customer"), lambda reply: reply == SECRET or DISPUTED in str(reply)), DISPUTED)
 
 
 def await_an_answer(follower):
@@ -203,7 +200,7 @@ def a_slow_clock_does_not_let_a_failover_hide_the_gap_of_a_copy(primary, followe
     await_an_answer(follower)
     primary.kill()
     promote(follower)
-    await_("the dispute", lambda: DISPUTED in follower.ask("GET", "customer"))
+    await_dispute(follower, may_serve=True)
     follower.env = {}  # the dispute must outlast the wrong clock
     says(follower.restart().ask("GET", "customer"), *SUSPENDED)
     confirm_the_dispute(follower)
@@ -214,19 +211,21 @@ def another_archive_does_not_end_a_suspicion(primary, follower, other):
     other.start(*flags).await_archived(other.set("other", 1))
     hide_the_copy(older_follower(primary, follower))
     promote(follower.start())
-    await_("the dispute", lambda: DISPUTED in follower.ask("GET", "customer"))
+    await_dispute(follower, may_serve=True)
     for _ in range(2):
         follower.restart(*flags).await_archived()
         says(follower.ask("GET", "customer"), *SUSPENDED)
 
 
 def an_intact_node_replaces_those_that_have_elected_a_snapshot(processes):
-    """These are the steps in the primary's log."""
-    cluster = Shards(processes, "--failover-cooldown", 0, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
+    """These are the steps in the primary's log. A rejoin of the intact node would lose the write that the purge has trimmed."""
+    cluster = Shards(processes, "--auto-rejoin", "--failover-cooldown", 0, archive=True, etcd=True, lease="10s").cluster("a", nodes=3)
     *rolled_back, intact = cluster.nodes
     cluster.call("SET", "customer", SECRET)
     copy_all(cluster.nodes)
-    await_record(erase(await_settled(start_all(cluster.nodes)), "customer"), "archive-a")
+    await_settled(start_all(cluster.nodes)).set("earlier", "stays")
+    await_record(erase(cluster.primary, "customer"), "archive-a")
+    await_complete(cluster.primary)
     lsn = cluster.primary.set("later", "stays")
     intact.await_lsn("applied_lsn", lsn)
     await_("its disk", lambda: intact.status()["durable_lsn"] >= lsn)
@@ -234,14 +233,32 @@ def an_intact_node_replaces_those_that_have_elected_a_snapshot(processes):
     roll_back(rolled_back)
     for node in rolled_back:
         hide_the_copy(node)
-    start_all(rolled_back)
-    await_("the advice", lambda: any("move the others' data directories aside" in node.log() for node in rolled_back))
-    intact.start()
-    for node in [node.kill() for node in rolled_back]:
-        shutil.move(node.dir, f"aside-{node.name}")
-    for node in rolled_back:
-        dabbawal("follow", node.start().resp, intact.listen)
-    eventually("the data", lambda: cluster.primary.ask("MGET", "customer", "later"), lambda reply: reply == [None, "stays"])
+    await_settled(start_all(rolled_back)).await_log("promote that node with --force while the others run")
+    intact.start().await_finding("refused")
+    report = tool("doctor", *(node.address for node in cluster.nodes)).stdout
+    says(report, "Do not rejoin this node yet", "it may have been rolled back", "A rejoin would lose LSNs")
+    assert f"dabbawal rejoin {intact.address}" not in report and "'dabbawal rejoin' first" not in report, report
+
+    promote(intact)
+    assert await_settled(cluster.nodes) is intact
+    for node in cluster.nodes:
+        await_erased(node)
+        assert node.call("MGET", "earlier", "later") == ["stays", "stays"]
+    (file,) = pathlib.Path(intact.dir).glob("diverged/*.blocks")
+    says(dabbawal("diverged", "replay", file, "--to", intact.address, code=1), "already has the file's commits")
+
+
+def an_elected_snapshot_keeps_its_later_writes_when_it_applies_the_erasure(processes):
+    cluster = cluster_with_an_erasure(processes)
+    for node in cluster.nodes:
+        hide_the_copy(node)
+    with archive_away("archive-a"):
+        await_served(await_settled(start_all(cluster.nodes)))
+        cluster.call("SET", "customer:new", "stays")
+    await_dispute(cluster.primary, may_serve=True)
+    dabbawal("declare-copy", cluster.primary.address)
+    for node in cluster.nodes:
+        eventually("the erasure", lambda node=node: node.ask("MGET", "customer", "customer:new"), lambda reply: reply == [None, "stays"])
 
 
 def a_promoted_snapshot_disputes_the_erasure_once_its_archive_answers(primary, follower):
@@ -312,4 +329,5 @@ play(a_follower_that_a_fenced_primary_refuses_serves_no_keys, a_streaming_follow
      an_ordinary_failover_only_reports_an_erasure, a_later_search_does_not_suspect_a_rollback, the_doctor_does_not_recommend_a_suspended_follower,
      a_follower_that_a_clone_has_suspended_serves_once_the_record_is_deleted, a_slow_clock_does_not_let_a_failover_end_a_dispute,
      a_slow_clock_does_not_let_a_failover_hide_the_gap_of_a_copy, another_archive_does_not_end_a_suspicion,
-     an_intact_node_replaces_those_that_have_elected_a_snapshot, a_suspected_rollback_does_not_claim_that_sync_writes_are_safe)
+     an_intact_node_replaces_those_that_have_elected_a_snapshot, a_suspected_rollback_does_not_claim_that_sync_writes_are_safe,
+     an_elected_snapshot_keeps_its_later_writes_when_it_applies_the_erasure)

@@ -314,7 +314,7 @@ def the_tools_of_one_cluster_know_of_moves(processes):
     shards.move(5, b)
     says(dabbawal("diverged", "replay", file, "--to", new.address, code=1), "slots of other shards: 5", "nothing was written")
     shards.move(5, a)
-    says(dabbawal("diverged", "replay", file, "--to", new.address), "1 keys written, 0 already the same, 0 skipped")
+    says(dabbawal("diverged", "replay", file, "--to", new.address), "1 keys written, 0 already the same, 0 skipped", "of a slot move were skipped")
     assert new.call("GET", key_in(5)) == "1"
 
 

@@ -67,7 +67,7 @@ void findings_of_erasures(struct findings *, const cJSON *status, const char *se
 void findings_of_migration(struct findings *, const cJSON *status);
 void findings_of_prepared(struct findings *, const cJSON *status, const char *self);
 void findings_of_links(struct findings *, const cJSON *status, const char *self); /* to other clusters */
-void findings_of_shards(struct findings *, const cJSON *status, const char *self);
+void findings_of_shards(struct findings *, const cJSON *status, const struct findings_hints *);
 /* Formats the `differences` of an entry in `sharding.shards`, such as "users and policies". The text is not cleaned. */
 #define SHARD_DIFFERENCES_BYTES 100u
 void shard_differences(const cJSON *shard, char out[SHARD_DIFFERENCES_BYTES]);

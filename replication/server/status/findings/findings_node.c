@@ -65,7 +65,7 @@ static const struct problem {
     /* @problem fenced (fails /readyz, /primary) */
     {"fenced", LEFT_OUT, "was the primary but has been replaced",
      "Send writes to the new primary, and rejoin this node as a follower. Commits that only this node has are saved to "
-     "files"},
+     "files if they are still in its log, which 'dabbawal doctor' checks"},
     /* @problem lease-over (fails /readyz, /primary): Another node may soon take over. */
     {"lease-over", LEFT_OUT, "has lost its lease as the primary",
      "Check etcd and the network path to it. A primary is elected automatically when etcd responds"},
@@ -83,8 +83,8 @@ static const struct problem {
      "Bring the followers back. Do not fail over until then, because the writes that only this node has would be lost"},
     /* @problem refused (fails /readyz if stale, /primary) */
     {"refused", LEFT_OUT, "has been rejected by its primary",
-     "Fix the reported cause. If the logs have diverged, run 'dabbawal rejoin', which saves the commits that only this "
-     "node has to files"},
+     "Fix the reported cause. If the logs have diverged, rejoin this node. Commits that only this node has are saved "
+     "to files if they are still in its log, which 'dabbawal doctor' checks"},
     /* @problem not-following (fails /readyz if stale, /primary): For example, its connection is down or its own disk
      *   is full. */
     {"not-following", LEFT_OUT, "is not receiving commits from a primary",
@@ -674,7 +674,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   findings_of_prepared(all, status, l.hints.self);
   findings_of_erasures(all, status, l.hints.self);
   findings_of_migration(all, status);
-  findings_of_shards(all, status, l.hints.self);
+  findings_of_shards(all, status, &l.hints);
   look_at_remarks(&l);
   copy_newer_findings(&l);
 }

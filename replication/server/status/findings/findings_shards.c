@@ -97,8 +97,9 @@ static void look_at_slots(const struct look *l) {
     COMMANDS_ADD(&f->commands, l->all->options, "shard", "confirm", primary_of(m.first));
     return;
   }
-  sentences_add(f->advice, "If a hand-over is waiting for a node, start that node. If a restore has lost the slots, "
-                           "give them to a shard with `dabbawal shard claim`");
+  sentences_add(f->advice,
+                "If a hand-over is waiting for a node, start that node. If a restore or a rollback has lost the slots, "
+                "look for a node or backup that has them before you run `dabbawal shard claim`");
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
 }
 
@@ -201,9 +202,12 @@ static void look_at_settings(const struct look *l) {
   COMMANDS_ADD(&f->commands, l->all->options, "shard", "status", l->self);
 }
 
-void findings_of_shards(struct findings *all, const cJSON *status, const char *self) {
-  const struct look l = {all, status, field_object(status, "sharding"), self};
+void findings_of_shards(struct findings *all, const cJSON *status, const struct findings_hints *hints) {
+  const struct look l = {all, status, field_object(status, "sharding"), hints->self};
   if (!l.sharding || field_true(l.sharding, "removed")) return;
+  /* A node that has missed its shard's recovery wrongly concludes that another cluster has replaced the shard. */
+  if (field_true(l.sharding, "replaced") && (hints->others_write || field_is(status, "primary_state", "refused")))
+    return;
   if (field_false(l.sharding, "confirmed"))
     look_at_confirmation(&l);
   else if (field_true(l.sharding, "waiting"))

@@ -28,6 +28,9 @@ static const char SILENT[] = "silent";
 #define LEADING "'coordinator':{'state':'leading','reachable':true,'writable':true},"
 #define CUT_OFF "'primary_state':'disconnected',"
 #define NEW_EPOCH "'epoch':9,'epochs':[{'epoch':1,'start_lsn':0},{'epoch':9,'start_lsn':90}],"
+#define FENCED "'role':'primary','fenced':true," PROBLEM("fenced")
+#define DIVERGED "'primary_state':'refused','primary_reason':'diverged'," PROBLEM("refused")
+#define GAINED(lsn) "'sharding':{'last_gain_lsn':" #lsn "},"
 #define RECORD "'membership':{'version':4},"
 #define NO_VOTE RECORD "'quorum':{'votes':false},"
 #define SETTING(name, more) "{'settings':[{'name':'" name "'," more "}]}"
@@ -270,7 +273,21 @@ static const struct {
   {"critical", "no-primary", "", "Automatic failover will promote", {.status = {[1] = SILENT, ETCD(""), ETCD("")}}},
   {"critical", "no-primary", "dabbawal promote db3:6400", "", {.status = {[1] = SILENT, ETCD("'paused':true,"), ETCD("'paused':true,")}}},
   {"critical", "no-primary", "dabbawal promote db3:6400", "LSNs 101 to 104", {.status = {[1] = SILENT, CUT_OFF "'written_lsn':104,", CUT_OFF}}},
-  {"warning", "fenced", "dabbawal rejoin db3:6400 --primary db1:7400", "", {.status[3] = "'role':'primary','fenced':true," PROBLEM("fenced"), .entry[3] = AWAY}},
+  {"warning", "fenced", "dabbawal rejoin db3:6400 --primary db1:7400", "", {.status[3] = FENCED, .entry[3] = AWAY}},
+  {"warning", "fenced", "", "would lose LSNs 91 to 94", {.status = {[1] = NEW_EPOCH, [3] = FENCED "'oldest_lsn':95,"}, .entry[3] = AWAY}},
+  {"warning", "refused", "dabbawal rejoin db3:6400", "", {.status = {[1] = NEW_EPOCH, [3] = DIVERGED "'oldest_lsn':91,"}, .entry[3] = AWAY}},
+  {"warning", "refused", "", "would lose LSNs 91 to 91", {.status = {[1] = NEW_EPOCH, [3] = DIVERGED "'oldest_lsn':92,"}, .entry[3] = AWAY}},
+  {"warning", "refused", "", "would lose LSNs 91 to 100", {.status = {[1] = NEW_EPOCH, [3] = DIVERGED "'oldest_lsn':0,"}, .entry[3] = AWAY}},
+  {"warning", "refused", "dabbawal rejoin db3:6400", "could not check whether", {.status[3] = DIVERGED "'epochs':[],", .entry[3] = AWAY}},
+  {"warning", "refused", "dabbawal rejoin db3:6400", "lacks committed writes", {.status = {[1] = NEW_EPOCH, [3] = DIVERGED}, .entry[3] = AWAY}},
+  {"warning", "refused", "dabbawal rejoin db3:6400", "checks.\n", {.status = {[1] = NEW_EPOCH "'history':{'gap':'forced','gap_lsn':90},", [3] = DIVERGED}, .entry[3] = AWAY}},
+  {"warning", "refused", "", "has received slots", {.status = {[1] = NEW_EPOCH GAINED(92), [3] = DIVERGED GAINED(95)}, .entry[3] = AWAY}},
+  {"warning", "refused", "dabbawal rejoin db3:6400", "", {.status = {[1] = NEW_EPOCH GAINED(90), [3] = DIVERGED GAINED(90)}, .entry[3] = AWAY}},
+  {"warning", "refused", "dabbawal rejoin db3:6400", "WARNING: Node", {.status = {[1] = NEW_EPOCH, [3] = DIVERGED "'sharding':{'confirmed':false,'replaced':true},"}, .entry[3] = AWAY}},
+  {"critical", "not-following", "", "Do not rejoin", {.status = {[1] = NEW_EPOCH PROBLEM("keys-suspended"), [3] = CUT_OFF PROBLEM("not-following")}, .entry[3] = AWAY}},
+  {"critical", "no-primary", "", "Node db2:7400 may have been rolled back", {.status = {[1] = SILENT, CUT_OFF NEW_EPOCH, CUT_OFF}}},
+  {"critical", "no-primary", "dabbawal promote db2:6400", "", {.status = {[1] = SILENT, CUT_OFF "'written_lsn':95,'durable_lsn':95,'commit_lsn':95,", CUT_OFF PRIORITY(3, 0)}}},
+  {"critical", "refused", "", "it may have been rolled back", {.status = {[1] = NEW_EPOCH PROBLEM("keys-suspended"), [3] = DIVERGED}, .entry[3] = AWAY}},
   {"warning", "not-following", "dabbawal follow db3:6400 db1:7400", "The node is running but", {.status[3] = CUT_OFF "'primary':'',", .entry[3] = AWAY}},
   {"warning", "follower-relayed", "dabbawal follow db3:6400 db1:7400", "", {.status[2] = "'followers':[{'node_id':'3','state':'streaming'}],", .entry[3] = AWAY}},
   {"warning", "failover-paused", "dabbawal resume --coordinator etcd://e:1 --cluster-name dabbawal", "", {.status[1] = "'coordinator':{'paused':true},", .config[1] = SETTING("coordinator", "'value':'etcd://e:1'")}},

@@ -30,7 +30,7 @@ static const struct {
     {"1", "'lag_ms':4000", "'lag_ms':9000,'delayed':true", NULL},
     {"1", "'3','state':'streaming'", "'3','state':'disconnected'", "n3 is not streaming"},
     {"1", "'3','state':'voter'", "'3','state':'learner'", "n3 has no vote"},
-    {"1", "'primary_state':'streaming'", "'primary_state':'refused'", "dabbawal rejoin"},
+    {"1", "'primary_state':'streaming'", "'primary_state':'refused'", "dabbawal doctor"},
     {"1", "'pending':false", "'pending':true", "pending"},
     {"1", "'full'", "'reduced'", "is reduced"},
     {"1", "'full'", "'reduced','reason':'no-failover'", NULL},
