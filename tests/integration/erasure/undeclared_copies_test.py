@@ -234,8 +234,10 @@ def an_intact_node_replaces_those_that_have_elected_a_snapshot(processes):
     for node in rolled_back:
         hide_the_copy(node)
     await_settled(start_all(rolled_back)).await_log("promote that node with --force while the others run")
-    intact.start().await_finding("refused")
-    report = tool("doctor", *(node.address for node in cluster.nodes)).stdout
+    intact.start().await_log("lacks the earliest diverged commits")
+    # The node is "refused" or "not-following", depending on which side ends the connection first.
+    report = eventually("the doctor's warning", lambda: tool("doctor", *(node.address for node in cluster.nodes)).stdout,
+                        lambda report: "Do not rejoin this node yet" in report)
     says(report, "Do not rejoin this node yet", "it may have been rolled back", "A rejoin would lose LSNs")
     assert f"dabbawal rejoin {intact.address}" not in report and "'dabbawal rejoin' first" not in report, report
 
