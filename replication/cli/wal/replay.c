@@ -366,8 +366,8 @@ static int check_slots(const char *address, const struct slot_set *written) {
   return rc;
 }
 
-/* A node keeps its file if it is promoted after an unfinished rejoin. A router, and a user who may not read the status,
- * get no epochs. */
+/* A node keeps its file if it is promoted after an unfinished rejoin. The check is skipped if the status cannot be
+ * read, because the user may lack that permission. */
 static int check_not_in_history(const char *address, const struct diverged_header *h) {
   char cluster[33];
   cJSON *status = NULL;
